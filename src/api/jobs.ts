@@ -2,7 +2,7 @@
 // commands. A command that starts a run waits until the run ends. It does not wait for runs that start on a schedule or
 // after other jobs; it only reports when the job runs next.
 
-import { resolveJob, runJob, suspendJob } from "../core/commands/jobs.ts";
+import { cancelJobRuns, resolveJob, runJob, suspendJob } from "../core/commands/jobs.ts";
 import { currentVersion } from "../core/commands/versions.ts";
 import { unmetDependency } from "../core/facts/dependencies.ts";
 import { deploymentKey, runsOf } from "../core/facts/jobs.ts";
@@ -38,6 +38,11 @@ export function jobHandlers(deps: ApiDependencies): Handlers<typeof contract> {
     "POST /v1/jobs/{ref}/run": async ({ params, actor, ifMatch }) => {
       const ref = authorizeJob(deps, actor, "job.run", params.ref);
       return jobViewById(deps, (await mutate(deps, actor, "job.run", runJob({ ref, ifMatch }))).result.id);
+    },
+    "POST /v1/jobs/{ref}/cancel": async ({ params, query, actor, ifMatch }) => {
+      const ref = authorizeJob(deps, actor, "job.cancel", params.ref);
+      const { result } = await mutate(deps, actor, "job.cancel", cancelJobRuns({ ref, ifMatch, run: query.run }));
+      return jobViewById(deps, result.id);
     },
     "POST /v1/jobs/{ref}/suspend": suspendHandler("job.suspend", true),
     "POST /v1/jobs/{ref}/resume": suspendHandler("job.resume", false),
@@ -92,6 +97,7 @@ function jobView(world: World, service: Service): JobView {
     ...optionalField("schedule", spec.job?.schedule),
     after: spec.job?.after ?? [],
     suspended: service.job?.suspended === true,
+    ...optionalField("stopped", service.stopped),
     ...optionalField("nextRunAt", nextTickAtMs === undefined ? undefined : iso(nextTickAtMs)),
     ...optionalField("lastRun", lastRun === undefined ? undefined : runView(world, lastRun)),
     active: runs.filter(({ state }) => state === "running").map(({ number }) => number),

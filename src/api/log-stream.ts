@@ -129,7 +129,7 @@ function selectTasks(world: World, isSelected: (task: Task) => boolean): readonl
   const assignedTasks = [...world.state.task.values()].filter(
     (task) => isSelected(task) && task.nodeId !== undefined && world.state.taskStatus.has(task.id),
   );
-  const bySlot = Map.groupBy(assignedTasks, (task) => (task.slot === 0 ? `node ${task.nodeId}` : `slot ${task.slot}`));
+  const bySlot = Map.groupBy(assignedTasks, (task) => `${task.serviceId}/${task.slot === 0 ? task.nodeId : task.slot}`);
   return [...bySlot.values()].flatMap((tasks) => {
     const currentTasks = tasks.filter((task) => isPresent(world.state, task));
     return currentTasks.length > 0 ? currentTasks : tasks.toSorted((a, b) => b.createdAtMs - a.createdAtMs).slice(0, 1);

@@ -58,6 +58,10 @@ export function progressView(world: World, serviceId: string, waitMonitor: boole
       tasks: views,
     };
   }
+  if (service.stopped === true) {
+    const counts = { desired: 0, healthy: 0, updated: 0 };
+    return { service: service.name, serviceId, ...stopOutcome(world, tasks), ...counts, tasks: views };
+  }
   if (isJobMode(service.mode))
     return { service: service.name, serviceId, ...jobProgress(world, service, tasks), tasks: views };
   const summary = summarizeService(world, service, tasks);
@@ -89,9 +93,32 @@ function removalOutcome(world: World, tasks: readonly Task[]): Outcome {
     const suffix = unreachableTasks.length === 0 ? "" : `; ${deferredRemovalMessage(unreachableTasks.length)}`;
     return { state: "removed", done: true, ok: true, message: `removed${suffix}` };
   }
-  const stoppingCount = remainingTasks.length - unreachableTasks.length;
-  const message = stoppingCount === 1 ? "1 task is stopping" : `${stoppingCount} tasks are stopping`;
+  const message = stoppingMessage(remainingTasks.length - unreachableTasks.length);
   return { state: "removing", done: false, ok: true, message };
+}
+
+function stopOutcome(world: World, tasks: readonly Task[]): Outcome {
+  const remainingTasks = tasks.filter((task) => mayHaveContainer(world, task) && !hasExitedForGood(world.state, task));
+  const unreachableCount = remainingTasks.filter((task) => cannotBeStopped(world, task)).length;
+  if (remainingTasks.length > unreachableCount)
+    return {
+      state: "converging",
+      done: false,
+      ok: true,
+      message: stoppingMessage(remainingTasks.length - unreachableCount),
+    };
+  const suffix = unreachableCount === 0 ? "" : "; tasks on nodes that cannot be reached stop when these are back";
+  return { state: "converged", done: true, ok: true, message: `stopped${suffix}` };
+}
+
+/** The task of an ended job run may still have the desired state "running". */
+function hasExitedForGood(state: State, task: Task): boolean {
+  const status = state.taskStatus.get(task.id);
+  return status?.exhausted === true && hasTerminated(status);
+}
+
+function stoppingMessage(count: number): string {
+  return count === 1 ? "1 task is stopping" : `${count} tasks are stopping`;
 }
 
 /** Whether the task's node is lost, or the node's container engine does not answer. */

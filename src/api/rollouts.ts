@@ -54,11 +54,19 @@ export function rolloutViews({ state }: World, stack?: string): readonly Rollout
 /** Returns a service's rollout, if any, and all stored versions, newest first. */
 function rolloutDetailView({ state }: World, service: Service): RolloutDetailView {
   const versions = versionsOf(state, service.id);
+  const runningTasks = [...state.task.values()].filter(
+    ({ id, serviceId, desired }) =>
+      serviceId === service.id && desired === "running" && state.taskStatus.get(id)?.state === "running",
+  );
+  const views = versions.map((version, index) => ({
+    ...versionView(service, version, versions[index - 1]),
+    running: runningTasks.filter(({ specVersion }) => specVersion === version.version).length,
+  }));
   return {
     serviceId: service.id,
     service: service.name,
     ...optionalField("rollout", rolloutViewOf(state, service)),
-    versions: versions.map((version, index) => versionView(service, version, versions[index - 1])).toReversed(),
+    versions: views.toReversed(),
   };
 }
 

@@ -201,7 +201,7 @@ export function firstTaskProblem(
 ): ServiceView["problem"] {
   const { mode, asleep } = service;
   const wantsTask = mode.kind === "global" || (mode.kind === "replicated" && mode.replicas > 0 && asleep === 0);
-  if (!wantsTask) return undefined;
+  if (!wantsTask || service.stopped === true) return undefined;
   const version = currentVersion(world.state, service);
   const reason = firstTaskObstacle(world, usage(), nowMs, { service, version });
   if (reason === undefined) return undefined;

@@ -9,6 +9,7 @@ import {
   scaleService,
   updateService,
 } from "../core/commands/services.ts";
+import { startService, stopService } from "../core/commands/stop-start.ts";
 import { currentVersion, specOf, versionsOf } from "../core/commands/versions.ts";
 import { runsBothVersions, phaseOf } from "../core/facts/rollouts.ts";
 import { isCurrent, isHealthy, isOnLostNode, isPresent, taskName } from "../core/facts/tasks.ts";
@@ -85,6 +86,15 @@ function readHandlers(deps: ApiDependencies) {
     },
     "GET /v1/services/{ref}/explain": ({ params }) =>
       explainView(backend.world(), backend.nowMs(), findService(deps, params.ref)),
+    "GET /v1/logs": ({ query: { stack, services, ...query }, actor }) => {
+      const ids = services?.split(",").map((ref) => findService(deps, ref).id);
+      return logStream(deps, actor, query, ({ serviceId }) => {
+        const service = backend.world().state.service.get(serviceId);
+        return (
+          service !== undefined && service.stack === (stack ?? service.stack) && (ids?.includes(serviceId) ?? true)
+        );
+      });
+    },
     "GET /v1/services/{ref}/logs": ({ params, query, actor }) => {
       const { id } = findService(deps, params.ref);
       return logStream(deps, actor, query, (task) => task.serviceId === id);
@@ -119,6 +129,14 @@ function writeHandlers(deps: ApiDependencies) {
     "POST /v1/services/{ref}/restart": async ({ params, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.restart", params.ref);
       return toView(deps, (await mutate(deps, actor, "service.restart", restartService({ ref, ifMatch }))).result);
+    },
+    "POST /v1/services/{ref}/stop": async ({ params, actor, ifMatch }) => {
+      const ref = authorizeService(deps, actor, "service.stop", params.ref);
+      return toView(deps, (await mutate(deps, actor, "service.stop", stopService({ ref, ifMatch }))).result);
+    },
+    "POST /v1/services/{ref}/start": async ({ params, actor, ifMatch }) => {
+      const ref = authorizeService(deps, actor, "service.start", params.ref);
+      return toView(deps, (await mutate(deps, actor, "service.start", startService({ ref, ifMatch }))).result);
     },
     "DELETE /v1/services/{ref}": async ({ params, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.remove", params.ref);
@@ -186,7 +204,7 @@ function desiredCount(world: World, service: Service, version: ServiceVersion, l
     case "global-job":
       return live.length;
     case "global":
-      return countGlobalNodes(world, version, live);
+      return service.stopped === true ? 0 : countGlobalNodes(world, version, live);
   }
 }
 
@@ -259,6 +277,7 @@ export function serviceView(
     ...optionalField("updateStatus", updateStatus),
     ...optionalField("rolloutState", rollout?.state),
     ...(service.asleep === undefined ? {} : { asleep: true as const }),
+    ...optionalField("stopped", service.stopped),
     waiting: uniqueByFrequency(live.flatMap((task) => (task.waiting === undefined ? [] : [task.waiting]))),
     ...optionalField("problem", problem),
     ...(service.maintenance === true ? { maintenance: true as const } : {}),

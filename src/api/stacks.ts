@@ -1,16 +1,19 @@
 // Handles the API endpoints for stacks and builds their views. A stack's view is aggregated from the views of its
 // services.
 
+import type { IfMatch } from "../core/commands/change-set.ts";
 import { unchanged } from "../core/commands/command.ts";
-import { deployStack, removeStack } from "../core/commands/stacks/deploy-stack.ts";
+import { deployPartOfStack, deployStack, removeStack } from "../core/commands/stacks/deploy-stack.ts";
 import { ifStackUnchanged, stackIndex } from "../core/commands/if-match.ts";
+import { rollbackStack } from "../core/commands/stacks/rollback-stack.ts";
 import { isPresent } from "../core/facts/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { RolloutState } from "../core/model/rollout.ts";
 import type { ServiceView } from "../contract/services.ts";
-import type { StackView } from "../contract/stacks.ts";
+import type { DeployView, StackView } from "../contract/stacks.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type * as contract from "../contract/stacks.ts";
+import type { Actor } from "./context.ts";
 import { sealSecrets } from "./secrets.ts";
 import { serviceViews } from "./services.ts";
 import { compareTasks, taskView } from "./tasks.ts";
@@ -49,11 +52,8 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
         throw new DavitError("invalid_input", `cannot deploy ${name}: the specification names stack '${body.name}'`);
       requireStackAccess(deps, actor, "stack.deploy", name);
       const { secrets = [], ...spec } = body;
-      const command = ifStackUnchanged(
-        name,
-        ifMatch,
-        deployStack(spec, sealSecrets(backend, `deploy ${name}`, secrets)),
-      );
+      const deploy = query.partial === true ? deployPartOfStack : deployStack;
+      const command = ifStackUnchanged(name, ifMatch, deploy(spec, sealSecrets(backend, `deploy ${name}`, secrets)));
       if (query.dryRun === true) {
         const { index: _indexAfterDeploy, ...planned } = backend.dryRun(command);
         return {
@@ -66,6 +66,8 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       const { result, revision } = await mutate(deps, actor, "stack.deploy", command, name);
       return { ...result, revision, dryRun: false };
     },
+    "POST /v1/stacks/{name}/rollback": ({ params, query, actor, ifMatch }) =>
+      rollBack(deps, actor, params.name, { ifMatch, dryRun: query.dryRun === true }),
     "DELETE /v1/stacks/{name}": async ({ params: { name }, query, actor, ifMatch }) => {
       requireStackAccess(deps, actor, "stack.remove", name);
       const command = ifStackUnchanged(name, ifMatch, removeStack({ name, volumes: query.volumes ?? false }));
@@ -73,6 +75,20 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       return { ...result, revision, dryRun: false };
     },
   };
+}
+
+async function rollBack(
+  deps: ApiDependencies,
+  actor: Actor,
+  name: string,
+  { ifMatch, dryRun }: { readonly ifMatch: IfMatch | undefined; readonly dryRun: boolean },
+): Promise<DeployView> {
+  requireStackAccess(deps, actor, "stack.rollback", name);
+  const command = ifStackUnchanged(name, ifMatch, rollbackStack(name));
+  const { result, revision } = dryRun
+    ? { result: deps.backend.dryRun(command), revision: deps.backend.revision() }
+    : await mutate(deps, actor, "stack.rollback", command, name);
+  return { stack: name, steps: result.steps, warnings: result.warnings, revision, dryRun };
 }
 
 /** Returns all stacks that have services, sorted by name. */

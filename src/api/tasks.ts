@@ -109,6 +109,7 @@ export function taskView(world: World, task: Task): TaskView {
     service: service?.name ?? spec?.name ?? task.serviceId,
     ...optionalField("stack", service?.stack ?? spec?.stack),
     slot: task.slot,
+    ...optionalField("run", task.run),
     specVersion: task.specVersion,
     image: spec?.template.container.image ?? "",
     desired: task.desired,

@@ -14,6 +14,9 @@ import { IMAGE_COMMANDS } from "./image/commands.ts";
 import { INGRESS_COMMANDS } from "./ingress.ts";
 import { JOB_COMMANDS } from "./job.ts";
 import { NODE_COMMANDS } from "./node/commands.ts";
+import { down, restart, start, stop } from "./project/lifecycle.ts";
+import { logs } from "./project/logs.ts";
+import { ps } from "./project/ps.ts";
 import { REGISTRY_COMMANDS } from "./registry.ts";
 import { renderError, renderErrorAsJson } from "./render/error.ts";
 import { ROLLOUT_COMMANDS } from "./rollout.ts";
@@ -29,7 +32,7 @@ import { lookup } from "./system/lookup.ts";
 import { recoveryKey } from "./system/recovery-key.ts";
 import { restore } from "./system/restore.ts";
 import { upgrade } from "./system/upgrade.ts";
-import { events, ps, rebalance, up, version } from "./system/commands.ts";
+import { events, rebalance, up, version } from "./system/commands.ts";
 import { TOKEN_COMMANDS } from "./token.ts";
 import { top } from "./top.ts";
 import { unknownCommandError } from "./unknown-command.ts";
@@ -81,6 +84,11 @@ function rootRoutes() {
       deploy,
       status,
       ps,
+      logs,
+      restart,
+      stop,
+      start,
+      down,
       top,
       dashboard,
       lookup,
@@ -89,7 +97,7 @@ function rootRoutes() {
       service: commandGroup("manage services: logs, scale, update, roll back", SERVICE_COMMANDS),
       rollout: commandGroup("control updates of services: pause, promote, abort", ROLLOUT_COMMANDS),
       function: commandGroup("run TypeScript files as services: deploy, dev, logs", FUNCTION_COMMANDS),
-      job: commandGroup("manage jobs: run, history, logs", JOB_COMMANDS),
+      job: commandGroup("manage jobs: run, cancel, history, logs", JOB_COMMANDS),
       volume: commandGroup("manage volumes: list, move, import, export", VOLUME_COMMANDS),
       secret: commandGroup("manage secrets that stacks share", SECRET_COMMANDS),
       ingress: commandGroup("show HTTP routes, their traffic and access logs", INGRESS_COMMANDS),

@@ -1,7 +1,8 @@
 // Preprocesses the command line before the parser runs: extracts --host, detects --json (for error output), rewrites
-// `help`, and marks where davit's own flags end in `service exec`. Pure.
+// `help`, and marks where davit's own flags end in `exec` and `run`. Pure.
 
 import { DavitError } from "../core/model/errors.ts";
+import { moveGlobalFlags, rejectUnsupportedFlags } from "./compose-arguments.ts";
 
 export type PreparedArguments = {
   /** The value of --host, if given. */
@@ -11,13 +12,19 @@ export type PreparedArguments = {
   readonly args: readonly string[];
 };
 
-const EXEC_FLAGS_WITH_VALUE = new Set(["-u", "--user", "-w", "--workdir", "--host"]);
+const EXEC_FLAGS_WITH_VALUE = new Set(
+  "-u --user -w --workdir -e --env --index --entrypoint -p --project-name -f --file --env-file --project-directory --profile --host".split(
+    " ",
+  ),
+);
 
-/** Throws `invalid_input` if --host has no value. */
+/** Throws `invalid_input` if --host has no value, or for a flag that only Docker Compose has. */
 export function prepareArguments(argv: readonly string[]): PreparedArguments {
   const { host, rest } = extractHost(insertExecSeparator(argv));
-  const davitArgs = argsBeforeSeparator(rest);
-  return { host, wantsJson: davitArgs.includes("--json"), args: rewriteHelp(rest) };
+  const args = moveGlobalFlags(rest);
+  const davitArgs = argsBeforeSeparator(args);
+  rejectUnsupportedFlags(davitArgs);
+  return { host, wantsJson: davitArgs.includes("--json"), args: rewriteHelp(args) };
 }
 
 /** `davit` alone shows the help, and `davit help node` is the same as `davit node --help`. */
@@ -56,14 +63,20 @@ export function extractHost(argv: readonly string[]): {
  * Inserts `--` before them.
  */
 function insertExecSeparator(argv: readonly string[]): readonly string[] {
-  let index = 0;
-  while (argv[index]?.startsWith("--host") === true) index += argv[index] === "--host" ? 2 : 1;
-  if (argv[index] !== "service" || argv[index + 1] !== "exec") return argv;
-  index += 2;
-  while (argv[index]?.startsWith("-") === true) {
-    if (argv[index] === "--") return argv;
-    index += EXEC_FLAGS_WITH_VALUE.has(argv[index] ?? "") ? 2 : 1;
-  }
-  if (index + 1 >= argv.length || argv[index + 1] === "--") return argv;
+  const commandIndex = skipFlags(argv, 0);
+  const words = [["service", "exec"], ["exec"], ["run"]].find((command) =>
+    command.every((word, offset) => argv[commandIndex + offset] === word),
+  );
+  if (words === undefined) return argv;
+  const index = skipFlags(argv, commandIndex + words.length);
+  if (index + 1 >= argv.length || argv[index] === "--" || argv[index + 1] === "--") return argv;
   return [...argv.slice(0, index + 1), "--", ...argv.slice(index + 1)];
+}
+
+/** Returns the index of the first argument from `start` on that is neither a flag nor a flag's value. */
+function skipFlags(argv: readonly string[], start: number): number {
+  let index = start;
+  while (argv[index]?.startsWith("-") === true && argv[index] !== "--")
+    index += EXEC_FLAGS_WITH_VALUE.has(argv[index] ?? "") ? 2 : 1;
+  return index;
 }

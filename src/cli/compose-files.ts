@@ -1,8 +1,8 @@
 // Finds and loads the Compose files of a command: the files given with -f, or else the default file in the current
-// directory and its override file. Reports all problems together.
+// directory or the nearest parent, and its override file. Reports all problems together.
 
 import { existsSync } from "node:fs";
-import { dirname, join, resolve } from "node:path";
+import { dirname, join, relative, resolve } from "node:path";
 import type { LoadResult, LoadInput } from "../compose/load.ts";
 import type { BuildSpec } from "../compose/spec/build.ts";
 import type { SecretSource } from "../compose/spec/secrets.ts";
@@ -123,9 +123,48 @@ export async function loadCompose(
     throw new DavitError("invalid_input", `'${flags.name}' of --name is not a valid stack name`, {
       hint: `${STACK_NAME_RULE}, such as my-shop`,
     });
+  const source = await readInput(context, flags);
+  if (source === undefined)
+    throw new DavitError(
+      "invalid_input",
+      `there is no Compose file in this directory or its parents (${DEFAULT_FILE_NAMES.join(", ")})`,
+      { hint: "use -f to name one" },
+    );
+  const { input, warnings } = source;
+  const bundles = new Map<string, BundleResult>();
+  let loadResult = await loadWithBundles(context, input, bundles);
+  // The size of a directory matters only when a volume is created from it, so a problem with a directory is ignored if
+  // its volume already exists.
+  if (findVolumes !== undefined && loadResult.problems.some(({ folder }) => folder !== undefined))
+    loadResult = await loadWithBundles(context, { ...input, hasVolume: await findVolumes() }, bundles);
+  return { ...loadResult, warnings: [...warnings, ...loadResult.warnings] };
+}
+
+/**
+ * Returns the stack's name without loading the whole file. Returns undefined if there is neither a Compose file nor
+ * COMPOSE_PROJECT_NAME. Throws `invalid_input` if the name cannot be read.
+ */
+export async function findStackName(context: CliContext, flags: ComposeFlags): Promise<string | undefined> {
+  const source = await readInput(context, flags);
+  if (source === undefined) return context.env["COMPOSE_PROJECT_NAME"] || undefined;
+  const { loadStackName } = await import("../compose/load.ts");
+  const { name, problems } = loadStackName(source.input);
+  if (problems.length === 0) return name;
+  throw new DavitError("invalid_input", "cannot read the stack's name from the Compose file", {
+    details: problems.map(toErrorDetail),
+    hint: "correct the file, or name the stack with --project-name",
+  });
+}
+
+/** Reads the Compose files and the variables. Returns undefined if there is no Compose file. */
+async function readInput(
+  context: CliContext,
+  flags: ComposeFlags,
+): Promise<{ readonly input: LoadInput; readonly warnings: readonly Problem[] } | undefined> {
   const shellVariables = readShellVariables(context);
   const initialEnv = withEnvFiles(context, shellVariables, flags.envFile, flags.projectDirectory ?? ".");
-  const fileNames = findFiles(context.cwd, flags.file, initialEnv.variables.values["COMPOSE_FILE"]);
+  const fileNames = findFiles(context.cwd, flags, initialEnv.variables.values["COMPOSE_FILE"]);
+  if (fileNames.length === 0) return undefined;
   const directory = resolve(
     context.cwd,
     flags.projectDirectory ?? dirname(fileNames[0] === "-" ? "." : (fileNames[0] ?? ".")),
@@ -149,13 +188,7 @@ export async function loadCompose(
     nextRunTime: await context.calendar(),
     ...(flags.name === undefined ? {} : { name: flags.name }),
   };
-  const bundles = new Map<string, BundleResult>();
-  let loadResult = await loadWithBundles(context, input, bundles);
-  // The size of a directory matters only when a volume is created from it, so a problem with a directory is ignored if
-  // its volume already exists.
-  if (findVolumes !== undefined && loadResult.problems.some(({ folder }) => folder !== undefined))
-    loadResult = await loadWithBundles(context, { ...input, hasVolume: await findVolumes() }, bundles);
-  return { ...loadResult, warnings: [...warnings, ...loadResult.warnings] };
+  return { input, warnings };
 }
 
 /**
@@ -185,24 +218,24 @@ function toErrorDetail({ at, path, message }: Problem): DavitError["details"][nu
   return { at, ...(path === "" ? {} : { where: path }), message };
 }
 
-function findFiles(
-  cwd: string,
-  fromFlags: readonly string[] | undefined,
-  fromVariable: string | undefined,
-): readonly string[] {
-  if (fromFlags !== undefined && fromFlags.length > 0) return fromFlags;
+/** Returns the paths relative to `cwd`, or none if there is no Compose file. */
+function findFiles(cwd: string, flags: ComposeFlags, fromVariable: string | undefined): readonly string[] {
+  if (flags.file !== undefined && flags.file.length > 0) return flags.file;
   if (fromVariable !== undefined && fromVariable !== "") return fromVariable.split(":").filter((name) => name !== "");
-  const base = DEFAULT_FILE_NAMES.find((name) => existsSync(join(cwd, name)));
-  if (base === undefined)
-    throw new DavitError(
-      "invalid_input",
-      `there is no Compose file in this directory (${DEFAULT_FILE_NAMES.join(", ")})`,
-      {
-        hint: "use -f to name one",
-      },
-    );
-  const override = OVERRIDE_FILE_NAMES.find((name) => existsSync(join(cwd, name)));
-  return override === undefined ? [base] : [base, override];
+  const inProjectDirectory = flags.projectDirectory === undefined ? [] : [resolve(cwd, flags.projectDirectory)];
+  for (const candidate of [cwd, ...inProjectDirectory, ...ancestorsOf(dirname(cwd))]) {
+    const find = (names: readonly string[]) =>
+      names.map((name) => join(candidate, name)).find((path) => existsSync(path));
+    const base = find(DEFAULT_FILE_NAMES);
+    if (base !== undefined) return [base, find(OVERRIDE_FILE_NAMES) ?? []].flat().map((path) => relative(cwd, path));
+  }
+  return [];
+}
+
+/** Returns the directory and its parents, nearest first. */
+function ancestorsOf(directory: string): readonly string[] {
+  const parent = dirname(directory);
+  return parent === directory ? [directory] : [directory, ...ancestorsOf(parent)];
 }
 
 async function readSource(context: CliContext, name: string): Promise<SourceFile> {

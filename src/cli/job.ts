@@ -1,11 +1,13 @@
-// Defines the `davit job` commands: list and run jobs, show their runs and logs, suspend and resume them.
+// Defines the `davit job` commands: list, run and cancel jobs, show their runs and logs, suspend and resume them.
 
 import { buildCommand } from "@stricli/core";
 import type { JobView, RunView } from "../contract/jobs.ts";
+import type { TaskView } from "../contract/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { MAX_MISSED_COUNT } from "../core/model/job.ts";
 import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
 import { parseDuration } from "./durations.ts";
+import { waitForChange } from "./poll.ts";
 import { jobNames, oneRef } from "./refs.ts";
 import { truncate, renderTable } from "./render/table.ts";
 import { formatAge, formatDuration } from "./render/units.ts";
@@ -46,13 +48,19 @@ export function renderJobs(jobs: readonly JobView[], nowMs: number): string {
     return [
       job.name,
       describeTrigger(job),
-      job.suspended ? "suspended" : job.active.length > 0 ? `running (${job.active.join(", ")})` : "idle",
+      describeState(job),
       job.suspended || job.nextRunAt === undefined ? "" : job.nextRunAt.replace(/:\d\d\.\d{3}Z$/, "Z"),
       lastRun === undefined ? "" : `${lastRun.number} ${lastRun.state} ${formatAge(lastRun.createdAt, nowMs)} ago`,
       truncate(lastRun?.message ?? "", 80),
     ];
   });
   return renderTable(["NAME", "RUNS", "NOW", "NEXT", "LAST RUN", "MESSAGE"], rows);
+}
+
+function describeState({ stopped, suspended, active }: JobView): string {
+  if (stopped === true) return "stopped";
+  if (suspended) return "suspended";
+  return active.length > 0 ? `running (${active.join(", ")})` : "idle";
 }
 
 function describeTrigger({ schedule, after }: JobView): string {
@@ -176,6 +184,45 @@ function parseRunNumber(text: string): number {
 
 const positional = oneRef("JOB", "name, ID or start of the ID", jobNames);
 
+/** davit job cancel JOB [--run N] */
+const jobCancel = buildCommand<RunFlags & { readonly run?: number }, [string], CliContext>({
+  docs: { brief: "cancel a job's active runs, and wait until their tasks have stopped; its schedule continues" },
+  parameters: {
+    positional,
+    flags: {
+      run: { kind: "parsed", parse: parseRunNumber, optional: true, brief: "cancel only this run", placeholder: "N" },
+      detach: WAIT_FLAGS.detach,
+      timeout: WAIT_FLAGS.timeout,
+    },
+  },
+  async func({ run, detach, timeout }, ref) {
+    const client = await this.client();
+    const activeBefore = (await client("GET /v1/jobs/{ref}", { ref })).active;
+    const job = await client("POST /v1/jobs/{ref}/cancel", { ref, ...(run === undefined ? {} : { run }) });
+    const runs = run === undefined ? [...new Set([...activeBefore, ...job.active])] : [run];
+    printResult(this, `cancelling run ${runs.join(", ")} of ${job.name}`);
+    if (detach) return;
+    const isDone = (tasks: readonly TaskView[]): boolean => !tasks.some((task) => isActiveTaskOf(runs, task));
+    const progressCommand = `davit service ps ${job.name}`;
+    const tasks = await waitForChange(this, {
+      read: () => client("GET /v1/services/{ref}/tasks", { ref: job.id, all: true }),
+      isDone,
+      timeoutMs: timeout,
+      operation: "the cancellation",
+      progressCommand,
+    });
+    if (tasks !== undefined && !isDone(tasks))
+      throw new DavitError("timeout", `tasks of ${job.name} still run after ${formatDuration(timeout)}`, {
+        hint: `they stop in the background: see ${progressCommand}`,
+      });
+  },
+});
+
+function isActiveTaskOf(runs: readonly number[], { run = 0, state, node, desired }: TaskView): boolean {
+  const hasEnded = ["complete", "shutdown", "failed", "rejected", "remove"].includes(state);
+  return runs.includes(run) && !hasEnded && (node !== undefined || desired === "running");
+}
+
 /** davit job suspend JOB, davit job resume JOB */
 const jobSuspend = buildCommand<Readonly<Record<never, never>>, [string], CliContext>({
   docs: { brief: "suspend automatic runs (by schedule or after other jobs); davit job run still works" },
@@ -201,6 +248,7 @@ const jobResume = buildCommand<Readonly<Record<never, never>>, [string], CliCont
 export const JOB_COMMANDS: Commands = {
   ls: jobLs,
   run: jobRun,
+  cancel: jobCancel,
   history: jobHistory,
   logs: jobLogs,
   suspend: jobSuspend,

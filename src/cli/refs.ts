@@ -61,12 +61,14 @@ export const serviceScalePrefixes = createCompleter(async (client) =>
  * Creates a completer from a function that lists names. It returns no names if the request fails or times out, because
  * completion must not print errors.
  */
-export function createCompleter(listNames: (client: DavitClient) => Promise<readonly string[]>): Completer {
+export function createCompleter(
+  listNames: (client: DavitClient, context: CliContext) => Promise<readonly string[]>,
+): Completer {
   return async function (this: CliContext) {
     const timeout = Promise.withResolvers<readonly string[]>();
     const cancel = this.setTimer(COMPLETION_TIMEOUT_MS, () => timeout.resolve([]));
     try {
-      return await Promise.race([this.client().then(listNames), timeout.promise]);
+      return await Promise.race([this.client().then((client) => listNames(client, this)), timeout.promise]);
     } catch {
       return [];
     } finally {

@@ -115,7 +115,10 @@ const rolloutPromote = buildCommand<WaitFlags, [string], CliContext>({
 
 /** davit rollout history SERVICE */
 const rolloutHistory = buildCommand<{ readonly json: boolean }, [string], CliContext>({
-  docs: { brief: "list the versions of a service: who deployed them, what changed, and how the rollout ended" },
+  docs: {
+    brief:
+      "list the versions of a service: who deployed them, what changed, and how the rollout ended; * marks those that run",
+  },
   parameters: {
     positional: oneRef("SERVICE", "name, ID or start of the ID", serviceNames),
     flags: { json: JSON_FLAG },
@@ -129,8 +132,12 @@ const rolloutHistory = buildCommand<{ readonly json: boolean }, [string], CliCon
 });
 
 export function renderHistory(versions: readonly VersionHistoryView[], nowMs: number): string {
+  // Without running tasks, the mark shows the version that the next task gets.
+  const hasRunningTasks = versions.some(({ running = 0 }) => running > 0);
+  const isMarked = ({ running = 0, isCurrent }: VersionHistoryView): boolean =>
+    hasRunningTasks ? running > 0 : isCurrent;
   const rows = versions.map((version) => [
-    `${version.isCurrent ? "*" : " "} ${version.version}`,
+    `${isMarked(version) ? "*" : " "} ${version.version}`,
     `${formatAge(version.createdAt, nowMs)} ago`,
     version.by === "socket" ? "local user" : (version.by ?? ""),
     version.stable ? "stable" : "",

@@ -119,6 +119,7 @@ function streamMethods(transport: Transport) {
       const path = pathOf("/v1/image-uploads/{digest}", { digest, size: sizeBytes, offset });
       await transport.json({ method: "PUT", path, archive, headers: { "content-encoding": "gzip" } });
     },
+    logs: (query, signal) => logs(transport, pathOf("/v1/logs", query), signal),
     serviceLogs: logsOf("/v1/services/{ref}/logs"),
     jobLogs: logsOf("/v1/jobs/{ref}/logs"),
     accessLog: logsOf("/v1/services/{ref}/access-log"),

@@ -66,6 +66,11 @@ export interface DavitClient extends CallRoute {
     blob: { readonly digest: string; readonly sizeBytes: number; readonly offset: number },
     gzipped: AsyncIterable<Uint8Array>,
   ): Promise<void>;
+  /** Streams the logs of a stack, or of `services`: names or IDs, separated by commas. */
+  logs(
+    query: LogQuery & { readonly stack?: string; readonly services?: string },
+    signal?: AbortSignal,
+  ): AsyncIterable<LogMessage>;
   serviceLogs(ref: string, query?: LogQuery, signal?: AbortSignal): AsyncIterable<LogMessage>;
   /** Streams the logs of the job run with the number `run` (default: the newest run). */
   jobLogs(ref: string, query?: LogQuery & { readonly run?: number }, signal?: AbortSignal): AsyncIterable<LogMessage>;

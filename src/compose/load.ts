@@ -74,7 +74,7 @@ export type LoadResult = {
  */
 export function loadStack(input: LoadInput): LoadResult {
   const reader = new Reader(KNOWN_KEYS);
-  const trail: VariableTrail = { unsetVariables: new Map(), interpolationErrors: new Set(), unicodeSpaces: new Map() };
+  const trail = emptyTrail();
   const assembler = createAssembler(reader, input, trail);
   const name = readName(reader, input, assembler);
   const project = projectOf(input, name);
@@ -104,6 +104,26 @@ export function loadStack(input: LoadInput): LoadResult {
     ...toResult(reader, trail, merged, stack),
     ...(reader.problems.length > 0 ? {} : { builds, secrets: secrets.usedSources }),
   };
+}
+
+/** Reads only the stack's name, so that errors elsewhere in the files do not matter. The name is valid if no problems are returned. */
+export function loadStackName(input: LoadInput): { readonly name: string; readonly problems: readonly Problem[] } {
+  const reader = new Reader(KNOWN_KEYS);
+  const assembler = createAssembler(reader, input, emptyTrail());
+  const name = readName(reader, input, assembler);
+  // Without this check, a name with a missing variable would silently become the directory's name.
+  const node = input.files.map((file) => nonNull(get(assembler.parseCached(file), "name"))).findLast(Boolean);
+  if (
+    node !== undefined &&
+    !input.variables.values["COMPOSE_PROJECT_NAME"] &&
+    interpolatedName(node, input.variables) === undefined
+  )
+    reader.problem(node.at, "name", "needs a variable that is not set");
+  return { name, problems: reader.problems };
+}
+
+function emptyTrail(): VariableTrail {
+  return { unsetVariables: new Map(), interpolationErrors: new Set(), unicodeSpaces: new Map() };
 }
 
 function readStack(

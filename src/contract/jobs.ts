@@ -40,6 +40,8 @@ const jobFields = {
   /** Full names of the jobs that this job runs after. */
   after: z.array(text),
   suspended: z.boolean(),
+  /** Set if a user has stopped the job. */
+  stopped: optional(z.literal(true)),
   nextRunAt: optional(timestamp),
   lastRun: optional(runSchema),
   /** The numbers of the runs in progress. */
@@ -80,6 +82,15 @@ export const runJob = endpoint("POST /v1/jobs/{ref}/run", {
   summary: "Starts a run now",
   access: "deploy",
   ifMatch: true,
+  answer: jobSchema,
+  etag: true,
+});
+
+export const cancelJob = endpoint("POST /v1/jobs/{ref}/cancel", {
+  summary: "Cancels the active runs of a job, and stops their tasks",
+  access: "deploy",
+  ifMatch: true,
+  query: z.strictObject({ run: integerParam("cancel only this run") }),
   answer: jobSchema,
   etag: true,
 });

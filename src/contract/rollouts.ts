@@ -42,7 +42,10 @@ export type RolloutView = Infer<typeof rolloutSchema>;
 /** A version is `stable` once it was fully rolled out and its monitor period passed without a failure. */
 const versionSchema = z.object({
   version: integer,
+  /** The service should run this version. After a failed update, its tasks may still run another one. */
   isCurrent: z.boolean(),
+  /** The number of running tasks with this version. */
+  running: optional(integer),
   stable: z.boolean(),
   image: text,
   by: optional(text),

@@ -117,6 +117,8 @@ const serviceFields = {
   rolloutState: optional(z.enum(ROLLOUT_STATES)),
   /** Set if the service is scaled down because it was idle (scale to zero). */
   asleep: optional(z.literal(true)),
+  /** Set if a user has stopped the service. */
+  stopped: optional(z.literal(true)),
   /** The reasons why tasks have no node, most frequent first. */
   waiting: z.array(text),
   /**
@@ -237,6 +239,22 @@ export const restartService = endpoint("POST /v1/services/{ref}/restart", {
   etag: true,
 });
 
+export const stopService = endpoint("POST /v1/services/{ref}/stop", {
+  summary: "Stops all tasks and keeps the number of replicas. A job starts no runs",
+  access: "deploy",
+  ifMatch: true,
+  answer: serviceSchema,
+  etag: true,
+});
+
+export const startService = endpoint("POST /v1/services/{ref}/start", {
+  summary: "Starts a service that is stopped, or scaled down because it is idle",
+  access: "deploy",
+  ifMatch: true,
+  answer: serviceSchema,
+  etag: true,
+});
+
 export const rollbackService = endpoint("POST /v1/services/{ref}/rollback", {
   summary: "Returns to an earlier version, by default the previous one",
   access: "deploy",
@@ -265,5 +283,15 @@ export const getServiceLogs = endpoint("GET /v1/services/{ref}/logs", {
   summary: "Logs of all tasks of a service: events `log` and `note`",
   access: "read",
   query: logQuery,
+  sends: "events",
+});
+
+export const getLogs = endpoint("GET /v1/logs", {
+  summary: "Logs of several services together, by default of all: events `log` and `note`",
+  access: "read",
+  query: logQuery.extend({
+    stack: z.exactOptional(z.string().max(255).openapi({ description: "only services of this stack" })),
+    services: z.exactOptional(z.string().max(16_384).openapi({ description: "names or IDs, separated by commas" })),
+  }),
   sends: "events",
 });

@@ -71,11 +71,23 @@ export const deployStack = endpoint("PUT /v1/stacks/{name}", {
   summary: "Deploys or updates a stack. Unchanged services are not touched",
   access: "deploy",
   ifMatch: true,
-  query: z.strictObject({ dryRun: booleanParam("only show the plan") }),
+  query: z.strictObject({
+    partial: booleanParam("deploy only the services in the body, and remove nothing"),
+    dryRun: booleanParam("only show the plan"),
+  }),
   body: stackSpecSchema,
   answer: deploySchema,
   params,
   etag: true,
+});
+
+export const rollbackStack = endpoint("POST /v1/stacks/{name}/rollback", {
+  summary: "Returns all services that the last deployment changed to their previous versions",
+  access: "deploy",
+  ifMatch: true,
+  query: z.strictObject({ dryRun: booleanParam("only show the plan") }),
+  answer: deploySchema,
+  params,
 });
 
 export const removeStack = endpoint("DELETE /v1/stacks/{name}", {

@@ -28,6 +28,8 @@ export const taskSchema = z
     service: text,
     stack: optional(text),
     slot: integer,
+    /** The number of the job run that the task belongs to. */
+    run: optional(integer),
     specVersion: integer,
     image: text,
     desired: z.enum(["running", "shutdown", "remove"]),

@@ -109,7 +109,15 @@ function rawOptionsOf(values: ReturnType<typeof parse>): UpOptions["rawOptions"]
   return Object.fromEntries(entries);
 }
 
+/** Flags of `docker compose up` that `davit deploy` has. */
+const COMPOSE_UP_FLAGS = new Set("-d --detach -f --file -p --build --wait --no-deps --remove-orphans".split(" "));
+
 function parse(argv: readonly string[]) {
+  const composeFlag = argv.find((arg) => COMPOSE_UP_FLAGS.has(arg));
+  if (composeFlag !== undefined)
+    throw new DavitError("invalid_input", `davit up starts the coordinator, and has no flag ${composeFlag}`, {
+      hint: `to start a Compose file, run davit deploy ${argv.join(" ")}`,
+    });
   try {
     return parseArgs({
       args: [...argv],

@@ -83,11 +83,11 @@ export async function serve(
   return { backend, socketPath, url, signer, client, errors, clientOf, tokenOf };
 }
 
-/** Waits up to 5 s until a condition is true. Streams need a moment of real time. */
-export async function until(holds: () => boolean): Promise<void> {
-  const endMs = performance.now() + 5_000;
+/** Waits until a condition is true. Streams need a moment of real time. */
+export async function until(holds: () => boolean, timeoutMs = 5_000): Promise<void> {
+  const endMs = performance.now() + timeoutMs;
   while (!holds()) {
-    if (performance.now() > endMs) throw new Error("it did not come to hold within 5 s");
+    if (performance.now() > endMs) throw new Error(`it did not come to hold within ${timeoutMs} ms`);
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
 }

@@ -11,12 +11,8 @@ import { Harness } from "./harness.ts";
 describe("unknown commands and missing arguments", () => {
   test("a Docker or Swarm command fails with a suggestion of the davit equivalent", async () => {
     const meant: Readonly<Record<string, string>> = {
-      "logs web": "davit service logs or davit job logs",
-      "exec web sh": "davit service exec",
+      "log web": "davit logs",
       "scale web=3": "davit service scale",
-      "restart web": "davit service restart",
-      down: "davit stack rm",
-      "run nginx": "davit deploy -f compose.yaml or davit job run",
       "stack deploy -c x.yaml hello": "davit deploy -f compose.yaml --name STACK",
       "service remove web": "davit service rm",
       "service drain n1": "davit node drain",

@@ -9,14 +9,16 @@ type BoundVolume = { readonly volume: VolumeView; readonly services: readonly st
 
 /**
  * Returns the volumes in use whose data is only on this node, each with the services that use it there. This includes
- * idle services that are scaled to zero (`asleep`) and scheduled jobs, although they have no task now.
+ * stopped services, idle ones that are scaled to zero (`asleep`) and scheduled jobs, although they have no task now.
  */
 export async function findBoundVolumes(context: CliContext, { id, name }: NodeView): Promise<readonly BoundVolume[]> {
   const client = await context.client();
   const runningTasks = (await client("GET /v1/nodes/{ref}/tasks", { ref: id })).filter(
     ({ desired }) => desired === "running",
   );
-  const sleeping = (await client("GET /v1/services")).filter(({ asleep }) => asleep === true);
+  const sleeping = (await client("GET /v1/services")).filter(
+    ({ asleep, stopped }) => asleep === true || stopped === true,
+  );
   const scheduled = (await client("GET /v1/jobs")).filter(
     ({ mode, schedule, after }) => mode.kind === "replicated-job" && (schedule !== undefined || after.length > 0),
   );

@@ -67,7 +67,14 @@ export function renderServices(services: readonly ServiceView[]): string {
     shortImage(service.image),
     service.ports.map(formatPort).join(" "),
     service.updateStatus?.state ?? "",
-    truncate([...(service.asleep === true ? ["scaled down: no connections"] : []), ...service.waiting].join("; "), 80),
+    truncate(
+      [
+        ...(service.stopped === true ? ["stopped"] : []),
+        ...(service.asleep === true ? ["scaled down: no connections"] : []),
+        ...service.waiting,
+      ].join("; "),
+      80,
+    ),
   ]);
   return renderTable(["ID", "NAME", "MODE", "HEALTHY", "IMAGE", "PORTS", "UPDATE", "WAITING"], rows);
 }

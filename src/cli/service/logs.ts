@@ -18,6 +18,8 @@ export type LogFlags = {
   readonly since?: string;
   readonly timestamps: boolean;
   readonly json: boolean;
+  readonly noColor: boolean;
+  readonly noLogPrefix: boolean;
 };
 
 /** The flags of all commands that show logs. */
@@ -27,7 +29,7 @@ export const LOG_FLAGS = {
     kind: "parsed",
     parse: parseCount,
     optional: true,
-    brief: "show only the last N lines of each task",
+    brief: "show only the last N lines of each task, or all",
     placeholder: "N",
   },
   since: {
@@ -38,6 +40,8 @@ export const LOG_FLAGS = {
     placeholder: "TIME",
   },
   timestamps: { kind: "boolean", brief: "show the time of each line", default: false },
+  noColor: { kind: "boolean", brief: "do not colour the names of tasks", default: false },
+  noLogPrefix: { kind: "boolean", brief: "do not show the names of tasks", default: false },
   json: { kind: "boolean", brief: "print each line as JSON", default: false },
 } as const;
 export const LOG_ALIASES = { f: "follow", n: "tail", t: "timestamps" } as const;
@@ -75,7 +79,7 @@ export async function printLogs(
   const removeInterruptListener = context.onInterrupt(() => abort.abort());
   const query: LogQuery = {
     follow: flags.follow,
-    ...(flags.tail === undefined ? {} : { tail: flags.tail }),
+    ...(flags.tail === undefined || flags.tail === Infinity ? {} : { tail: flags.tail }),
     ...(flags.since === undefined ? {} : { since: parseSince(flags.since, context.nowMs()) }),
   };
   try {
@@ -110,9 +114,11 @@ function printLogMessage(context: CliContext, message: LogMessage, flags: LogFla
   if (flags.json) return printJsonLine(context, message);
   if (message.kind === "note") return printInfo(context, `davit: ${message.message}`);
   const label = sanitize(`${message.task}@${message.node} |`);
-  const prefix = paintFor(context.hasColor[message.stream])("quiet", label);
+  const prefix = flags.noLogPrefix
+    ? ""
+    : `${paintFor(context.hasColor[message.stream] && !flags.noColor)("quiet", label)} `;
   const text = origin === "container" ? message.text : sanitize(message.text);
-  const line = `${prefix} ${flags.timestamps ? `${sanitize(message.at)} ` : ""}${text}\n`;
+  const line = `${prefix}${flags.timestamps ? `${sanitize(message.at)} ` : ""}${text}\n`;
   context.terminal.write(message.stream, new TextEncoder().encode(line));
 }
 
@@ -121,6 +127,7 @@ function printJsonLine(context: CliContext, message: LogMessage): void {
 }
 
 function parseCount(text: string): number {
+  if (text === "all") return Infinity;
   if (!/^\d{1,7}$/.test(text)) throw new DavitError("invalid_input", `'${text}' is not a number of lines`);
   return Number(text);
 }

@@ -9,32 +9,45 @@ import { COMPOSE_FLAGS, type ComposeFlags, loadCompose, readCompose } from "../c
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { requireFunctionSupport } from "../function/find.ts";
+import {
+  PROJECT_ALIASES,
+  PROJECT_FLAGS,
+  type ProjectFlags,
+  projectServiceNames,
+  requireProject,
+} from "../project/project.ts";
 import { manyRefs, oneRef, stackNames } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { printTasks } from "../render/tasks.ts";
 import { isDetached } from "../poll.ts";
 import { waitForDeletions } from "../volume/commands.ts";
 import { acceptVersion, expectVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
+import { checkDeployArguments, COMPOSE_UP_FLAGS, type ComposeUpFlags, withOnlyServices } from "./deploy-arguments.ts";
 import { withSourceLocations } from "./error-locations.ts";
 import { buildImages } from "./build.ts";
 import { withoutUnsupportedFields } from "./older-coordinator.ts";
 import { readSecrets } from "./secrets.ts";
 
 type DeployFlags = ComposeFlags &
-  WaitFlags & { readonly build: boolean; readonly dryRun: boolean; readonly json: boolean };
+  WaitFlags & { readonly build: boolean; readonly dryRun: boolean; readonly json: boolean } & ComposeUpFlags;
 
 /** davit deploy: reads Compose files, shows the plan, applies it, and waits until all services are healthy. */
-export const deploy = buildCommand<DeployFlags, [], CliContext>({
+export const deploy = buildCommand<DeployFlags, string[], CliContext>({
   docs: {
     brief: "deploy or update a stack from Compose files",
     fullDescription:
-      "Deploys or updates a stack from Compose files. Unchanged services are not touched, and services that are no longer in the files are removed. --dry-run shows the plan. Without --name the stack is named after the directory. Ctrl-C stops the waiting, not the deployment.",
+      "Deploys or updates a stack from Compose files. Unchanged services are not touched, and services that are no longer in the files are removed. With SERVICE it deploys only those services, and removes and restarts no others. --dry-run shows the plan. Without --name the stack is named after the directory. Ctrl-C stops the waiting, not the deployment.",
   },
   parameters: {
-    aliases: { f: "file" },
+    aliases: { f: "file", p: "name", d: "detach" },
+    positional: {
+      ...manyRefs("SERVICE", "deploy only these services of the Compose file", projectServiceNames),
+      minimum: 0,
+    },
     flags: {
       ...COMPOSE_FLAGS,
       ...WAIT_FLAGS,
+      ...COMPOSE_UP_FLAGS,
       build: {
         kind: "boolean",
         brief: "build images with this machine's Docker first, and send them to the cluster or their registry",
@@ -44,24 +57,25 @@ export const deploy = buildCommand<DeployFlags, [], CliContext>({
       json: JSON_FLAG,
     },
   },
-  async func(flags) {
-    const {
-      stack: loadedStack,
-      merged,
-      builds,
-      secrets,
-    } = await readCompose(this, flags, async () => {
+  async func(flags, ...names) {
+    checkDeployArguments(flags, names);
+    const compose = await readCompose(this, flags, async () => {
       const client = await this.client();
       const volumes = await client("GET /v1/volumes");
       return (name, folder, declaredName) =>
         volumes.some((volume) => volume.stack === name && (volume.folder === folder || volume.name === declaredName));
     });
+    const { stack: loadedStack, merged, builds, secrets } = withOnlyServices(compose, names);
     const stack = await buildImages(this, loadedStack, builds, flags);
     const secretValues = await readSecrets(this, secrets);
     await deployStack(
       this,
-      { stack: secretValues.length === 0 ? stack : { ...stack, secrets: secretValues }, merged },
-      flags,
+      {
+        stack: secretValues.length === 0 ? stack : { ...stack, secrets: secretValues },
+        merged,
+        isPartial: names.length > 0,
+      },
+      { ...flags, detach: flags.detach && !flags.wait },
     );
   },
 });
@@ -69,7 +83,11 @@ export const deploy = buildCommand<DeployFlags, [], CliContext>({
 /** Deploys a stack, prints the plan, and waits for its services. */
 export async function deployStack(
   context: CliContext,
-  { stack, merged }: { readonly stack: StackSpec; readonly merged: MapNode },
+  {
+    stack,
+    merged,
+    isPartial = false,
+  }: { readonly stack: StackSpec; readonly merged: MapNode; readonly isPartial?: boolean },
   flags: WaitFlags & Pick<DeployFlags, "dryRun" | "json">,
 ): Promise<void> {
   const client = await context.client();
@@ -77,9 +95,12 @@ export async function deployStack(
   const servicesBefore = await client("GET /v1/services", { stack: stack.name });
   if (stack.services.length === 0) await reportNoActiveServices(context, stack, merged, servicesBefore.length > 0);
   const body = await withoutUnsupportedFields(client, stack);
-  const plan = await client("PUT /v1/stacks/{name}", { name: stack.name, body, dryRun: flags.dryRun }).catch(
-    (error: unknown) => Promise.reject(withSourceLocations(error, stack.name, merged)),
-  );
+  const plan = await client("PUT /v1/stacks/{name}", {
+    name: stack.name,
+    body,
+    dryRun: flags.dryRun,
+    partial: isPartial,
+  }).catch((error: unknown) => Promise.reject(withSourceLocations(error, stack.name, merged)));
   if (flags.json) printJson(context, plan);
   else printResult(context, renderPlan(plan));
   for (const warning of plan.warnings) printInfo(context, `warning: ${warning}`);
@@ -95,7 +116,10 @@ export async function deployStack(
     return { ...(before === undefined ? {} : acceptVersion(before)), ...expectVersion(service) };
   });
   const services = new Map([...servicesBefore, ...awaitedAfter].map((service) => [service.id, service]));
-  await waitUnlessDetached(context, [...services.values()], flags);
+  const awaited = [...services.values()].filter(
+    ({ name }) => !isPartial || stack.services.some((one) => one.name === name),
+  );
+  await waitUnlessDetached(context, awaited, flags);
 }
 
 /**
@@ -166,38 +190,79 @@ const stackPs = buildCommand<{ readonly all: boolean; readonly json: boolean }, 
   },
 });
 
-type RmFlags = Omit<WaitFlags, "waitMonitor"> & { readonly volumes: boolean };
+export type StackRmFlags = Omit<WaitFlags, "waitMonitor"> & { readonly volumes: boolean };
+
+export const STACK_RM_FLAGS = {
+  detach: WAIT_FLAGS.detach,
+  timeout: WAIT_FLAGS.timeout,
+  volumes: { kind: "boolean", brief: "also remove the volumes, and delete their data on all nodes", default: false },
+} as const;
 
 /**
  * davit stack rm STACK…: stops and removes the stack's services, and waits until they are removed. Volumes are kept
  * unless --volumes is given.
  */
-const stackRm = buildCommand<RmFlags, string[], CliContext>({
+const stackRm = buildCommand<StackRmFlags, string[], CliContext>({
   docs: { brief: "remove stacks; their volumes stay, unless you use --volumes" },
   parameters: {
     positional: manyRefs("STACK", "names of stacks", stackNames),
-    flags: {
-      detach: WAIT_FLAGS.detach,
-      timeout: WAIT_FLAGS.timeout,
-      volumes: {
-        kind: "boolean",
-        brief: "also remove their volumes, and delete the data on all nodes",
-        default: false,
-      },
-    },
+    flags: STACK_RM_FLAGS,
   },
   async func(flags, ...stacks) {
-    const client = await this.client();
     for (const [index, stack] of stacks.entries()) {
       if (isDetached(this)) return printInfo(this, `not removed: ${stacks.slice(index).join(", ")}`);
-      const services = await client("GET /v1/services", { stack });
-      const plan = await client("DELETE /v1/stacks/{name}", { name: stack, volumes: flags.volumes });
-      printResult(this, renderPlan(plan));
-      for (const warning of plan.warnings) printInfo(this, warning);
-      await waitUnlessDetached(this, services, { ...flags, waitMonitor: false });
-      if (flags.volumes && !flags.detach && !isDetached(this))
-        await waitForDeletions(this, (deletion) => deletion.stack === stack, flags.timeout);
+      await removeStack(this, stack, flags);
     }
+  },
+});
+
+/** Removes a stack, prints the plan, and waits until its services, and with --volumes its data, are gone. */
+export async function removeStack(context: CliContext, stack: string, flags: StackRmFlags): Promise<void> {
+  const client = await context.client();
+  const services = await client("GET /v1/services", { stack });
+  const plan = await client("DELETE /v1/stacks/{name}", { name: stack, volumes: flags.volumes });
+  printResult(context, renderPlan(plan));
+  for (const warning of plan.warnings) printInfo(context, warning);
+  await waitUnlessDetached(context, services, { ...flags, waitMonitor: false });
+  if (flags.volumes && !flags.detach && !isDetached(context))
+    await waitForDeletions(context, (deletion) => deletion.stack === stack, flags.timeout);
+}
+
+type RollbackFlags = ProjectFlags & WaitFlags & { readonly dryRun: boolean };
+
+/** davit stack rollback [STACK] */
+const stackRollback = buildCommand<RollbackFlags, [string?], CliContext>({
+  docs: {
+    brief: "return all services of the last deployment to their previous versions",
+    fullDescription:
+      "Returns every service that the last deployment or service update changed to its previous version. Numbers of replicas and the data in volumes stay as they are. Services that the deployment created stay, and services that it removed do not come back.",
+  },
+  parameters: {
+    aliases: { ...PROJECT_ALIASES, d: "detach" },
+    positional: {
+      kind: "tuple",
+      parameters: [
+        { ...oneRef("STACK", "name of the stack (default: this folder's)", stackNames).parameters[0], optional: true },
+      ],
+    },
+    flags: {
+      ...PROJECT_FLAGS,
+      ...WAIT_FLAGS,
+      dryRun: { kind: "boolean", brief: "show the plan, change nothing", default: false },
+    },
+  },
+  async func(flags, stack) {
+    if (stack !== undefined && stack !== (flags.projectName ?? stack))
+      throw new DavitError("invalid_input", `two stacks are named: ${stack} and ${flags.projectName}`);
+    const name = stack ?? (await requireProject(this, flags));
+    const client = await this.client();
+    const plan = await client("POST /v1/stacks/{name}/rollback", { name, dryRun: flags.dryRun });
+    printResult(this, renderPlan(plan));
+    for (const warning of plan.warnings) printInfo(this, `warning: ${warning}`);
+    if (flags.dryRun) return;
+    const services = await client("GET /v1/services", { stack: name });
+    const changed = services.filter((service) => plan.steps.some(({ subject }) => subject.name === service.name));
+    await waitUnlessDetached(this, changed.map(expectVersion), flags);
   },
 });
 
@@ -207,7 +272,7 @@ type ConfigFlags = ComposeFlags & { readonly json: boolean; readonly explain: bo
 const stackConfig = buildCommand<ConfigFlags, [], CliContext>({
   docs: { brief: "print the merged Compose configuration, or all errors in it" },
   parameters: {
-    aliases: { f: "file" },
+    aliases: { f: "file", p: "name" },
     flags: {
       ...COMPOSE_FLAGS,
       explain: { kind: "boolean", brief: "show where each value comes from", default: false },
@@ -235,4 +300,10 @@ async function printConfigAsJson(context: CliContext, flags: ConfigFlags): Promi
   if (stack === undefined) context.process.exitCode = EXIT.usage;
 }
 
-export const STACK_COMMANDS: Commands = { ls: stackLs, ps: stackPs, rm: stackRm, config: stackConfig };
+export const STACK_COMMANDS: Commands = {
+  ls: stackLs,
+  ps: stackPs,
+  rm: stackRm,
+  rollback: stackRollback,
+  config: stackConfig,
+};

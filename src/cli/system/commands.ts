@@ -1,4 +1,4 @@
-// Defines the cluster-wide commands: up, ps, rebalance, events and version.
+// Defines the cluster-wide commands: up, rebalance, events and version.
 
 import { buildCommand } from "@stricli/core";
 import packageJson from "../../../package.json" with { type: "json" };
@@ -8,7 +8,6 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { type CliContext, askConfirmation, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { toSafeJson, toSingleLine } from "../render/sanitize.ts";
 import { renderTable } from "../render/table.ts";
-import { printTasks } from "../render/tasks.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 
 /** davit up: defined here only for the help. The binary starts the coordinator before the command line is parsed. */
@@ -20,34 +19,8 @@ export const up = buildCommand<Record<never, never>, [], CliContext>({
   parameters: {},
   func() {
     throw new DavitError("invalid_input", "up must be the first argument", {
-      hint: "write davit up, then its options",
+      hint: "write davit up, then its options. To start a Compose file, use davit deploy",
     });
-  },
-});
-
-type PsFlags = { readonly all: boolean; readonly node?: string; readonly json: boolean };
-
-/** davit ps: lists the tasks of the whole cluster. */
-export const ps = buildCommand<PsFlags, [], CliContext>({
-  docs: { brief: "list the tasks of all services; a task is one container" },
-  parameters: {
-    flags: {
-      all: { kind: "boolean", brief: "include stopped tasks", default: false },
-      node: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "show only tasks on this node",
-        placeholder: "NODE",
-      },
-      json: JSON_FLAG,
-    },
-  },
-  async func({ all, node, json }) {
-    const client = await this.client();
-    const tasks = await client("GET /v1/tasks", { all, ...(node === undefined ? {} : { node }) });
-    if (json) printJson(this, tasks);
-    else printTasks(this, tasks);
   },
 });
 

@@ -174,7 +174,7 @@ export async function waitForTransfer(
   }
   const client = await context.client();
   const sleeping = (await client("GET /v1/services"))
-    .filter(({ asleep }) => asleep === true)
+    .filter(({ asleep, stopped }) => asleep === true || stopped === true)
     .map((service) => service.name);
   const hasFailedRepeatedly = createFailureCounter();
   const transferred = await waitForChange(context, {

@@ -85,7 +85,10 @@ export function readService(context: ServiceContext, name: string, map: MapNode)
   const { health, imageCheck } = readHealth(reader, get(map, "healthcheck"), get(extension, "health"), path);
   const template = readTemplate(context, { map, deploy, extension, path, fullName, isJob: isJobMode(mode) }, health);
   const exposed = exposedPorts(reader, map, path, template);
-  const ingress = readIngress(reader, get(extension, "ingress"), `${path}.x-davit.ingress`, exposed);
+  const ingress = readIngress(reader, get(extension, "ingress"), `${path}.x-davit.ingress`, {
+    exposed,
+    declared: clientPorts(exposed, template, []),
+  });
   const ports = clientPorts(exposed, template, ingress ?? []);
   const scale = readScale(reader, get(extension, "scale"), `${path}.x-davit.scale`, { mode, ports });
   const spec: ServiceSpec = {

@@ -21,7 +21,8 @@ const PATTERN = "services.*.x-davit.ingress";
 
 export const INGRESS_KEYS: KeyTable = {
   [PATTERN]: keyRow("davit", "host names and paths that every node routes to the service; see docs/ingress.md"),
-  ...rowsUnder(PATTERN, keyRow("davit"), "host port"),
+  [`${PATTERN}.host`]: keyRow("davit"),
+  [`${PATTERN}.port`]: keyRow("davit", "the port inside the container; default: the only TCP port in expose and ports"),
   [`${PATTERN}.path`]: keyRow("davit", "default: /; matches the path and everything below it"),
   [`${PATTERN}.tls`]: keyRow("davit", "auto (default), internal, off or {certificate: NAME}"),
   [`${PATTERN}.tls.certificate`]: keyRow("davit", "a name given to davit certificate add"),
@@ -56,15 +57,21 @@ export const INGRESS_KEYS: KeyTable = {
 const PORT = { min: 1, max: 65_535, whole: true } as const;
 const COUNT = { min: 1, max: 1_000_000, whole: true } as const;
 
+type ContainerPorts = {
+  /** The ports that a route may use. Empty if the service has no `expose`, which allows any port. */
+  readonly exposed: readonly number[];
+  /** The distinct TCP ports of `expose` and `ports`. */
+  readonly declared: readonly number[];
+};
+
 /**
- * Reads `[{host: shop.example.com, path: /, port: 8080}]`. Returns undefined if there are no routes. `ports` holds the
- * ports that the service declares.
+ * Reads `[{host: shop.example.com, path: /, port: 8080}]`. Returns undefined if there are no routes.
  */
 export function readIngress(
   reader: Reader,
   node: ComposeNode | undefined,
   path: string,
-  ports: readonly number[],
+  ports: ContainerPorts,
 ): readonly IngressSpec[] | undefined {
   const routes = new Map<string, IngressSpec>();
   for (const [index, item] of reader.list(node, path).entries()) {
@@ -80,12 +87,21 @@ export function readIngress(
   return [...routes].toSorted(([a], [b]) => (a < b ? -1 : 1)).map(([, route]) => route);
 }
 
-function readRoute(reader: Reader, map: MapNode, keyPath: string, ports: readonly number[]): IngressSpec | undefined {
+function readRoute(
+  reader: Reader,
+  map: MapNode,
+  keyPath: string,
+  { exposed: ports, declared }: ContainerPorts,
+): IngressSpec | undefined {
   const host = reader.text(get(map, "host"), `${keyPath}.host`);
-  const port = reader.number(get(map, "port"), `${keyPath}.port`, PORT);
+  const port = get(map, "port") === undefined ? declared[0] : reader.number(get(map, "port"), `${keyPath}.port`, PORT);
   if (get(map, "host") === undefined) return reader.problem(map.at, keyPath, "needs host, such as shop.example.com");
-  if (get(map, "port") === undefined)
-    return reader.problem(map.at, keyPath, "needs port, the port inside the container");
+  if (get(map, "port") === undefined && declared.length !== 1)
+    return reader.problem(
+      map.at,
+      keyPath,
+      "needs port, the port inside the container, unless expose and ports name only one",
+    );
   const routePath = (reader.text(get(map, "path"), `${keyPath}.path`) ?? "/").replace(/(?<=.)\/+$/, "");
   if (host === undefined || port === undefined) return undefined;
   const invalidReason = hostProblem(host) ?? pathProblem(routePath);

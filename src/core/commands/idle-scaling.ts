@@ -23,6 +23,7 @@ export function canScaleDown(state: State, service: Service): boolean {
   return (
     scale !== undefined &&
     idleReplicas === undefined &&
+    service.stopped !== true &&
     isStable &&
     mode.kind === "replicated" &&
     mode.replicas > scale.min

@@ -1,4 +1,4 @@
-// Defines the commands for jobs: run now, suspend and resume. They only save the request, and the scheduler creates the
+// Defines the commands for jobs: run now, cancel, suspend and resume. They only save the request, and the scheduler creates the
 // runs. Pure.
 
 import { DavitError } from "../model/errors.ts";
@@ -27,6 +27,10 @@ export function resolveJob(state: State, ref: string): Service {
 export function runJob(input: ServiceRef): Command<Service> {
   return (state, { nowMs }) => {
     const service = findJobForUpdate(state, "run", input);
+    if (service.stopped === true)
+      throw new DavitError("conflict", `cannot run ${service.name}: it is stopped`, {
+        hint: `start it first: davit start ${service.name}`,
+      });
     const overlap = currentVersion(state, service).spec.job?.overlap ?? "forbid";
     const activeRun = [...state.run.values()].find((run) => run.serviceId === service.id && run.state === "running");
     if (activeRun !== undefined && overlap === "forbid")
@@ -45,6 +49,28 @@ export function runJob(input: ServiceRef): Command<Service> {
       updatedAtMs: nowMs,
     });
     changeSet.event(serviceEvent("service.run_requested", next, ""));
+    return changeSet.finish(next);
+  };
+}
+
+/** Requests the cancellation of one active run, or of all. Throws `conflict` if there is no such run. */
+export function cancelJobRuns(input: ServiceRef & { readonly run?: number | undefined }): Command<Service> {
+  return (state, { nowMs }) => {
+    const service = findJobForUpdate(state, "cancel", input);
+    const activeRuns = [...state.run.values()]
+      .filter((run) => run.serviceId === service.id && run.state === "running")
+      .map(({ number }) => number);
+    const selectedRuns = activeRuns.filter((number) => number === (input.run ?? number));
+    if (selectedRuns.length === 0) {
+      const reason = input.run === undefined ? "it has no active run" : `run ${input.run} is not active`;
+      throw new DavitError("conflict", `cannot cancel ${service.name}: ${reason}`, {
+        hint: `list the runs: davit job history ${service.name}`,
+      });
+    }
+    const runsToCancel = activeRuns.filter((run) => selectedRuns.includes(run) || service.runsToCancel?.includes(run));
+    const changeSet = new ChangeSet();
+    const next = changeSet.replace("service", service, { ...service, runsToCancel, updatedAtMs: nowMs });
+    changeSet.event(serviceEvent("service.cancel_requested", next, `run ${selectedRuns.join(", ")}`));
     return changeSet.finish(next);
   };
 }

@@ -24,7 +24,7 @@ import { addVersion, currentVersion, specOf, versionsOf } from "./versions.ts";
 export type ServiceRef = { readonly ref: string; readonly ifMatch?: IfMatch | undefined };
 
 /**
- * Sets the number of replicas. A service that was scaled to zero while idle (`asleep`) is scaled up again. Throws
+ * Sets the number of replicas. A service that is stopped, or scaled to zero while idle, starts again. Throws
  * `conflict` for a service that is not replicated.
  */
 export function scaleService(input: ServiceRef & { readonly replicas: number }): Command<Service> {
@@ -49,11 +49,12 @@ export function scaleService(input: ServiceRef & { readonly replicas: number }):
         },
       );
     }
-    if (service.mode.replicas === input.replicas && service.asleep === undefined) return unchanged(service);
+    if (service.mode.replicas === input.replicas && service.asleep === undefined && service.stopped !== true)
+      return unchanged(service);
     const change = `replicas ${desiredReplicas(service)} → ${input.replicas}`;
     const changeSet = new ChangeSet();
     const next = changeSet.replace("service", service, {
-      ...withoutSleep(service),
+      ...withoutStop(withoutSleep(service)),
       mode: { kind: "replicated", replicas: input.replicas },
       updatedAtMs: nowMs,
     });
@@ -105,7 +106,7 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
 
 /**
  * Replaces every task with a new one of the same version, following the update policy. Incrementing the service's
- * `force` counter triggers this. Throws `conflict` for a job.
+ * `force` counter triggers this. A stopped service starts. Throws `conflict` for a job.
  */
 export function restartService(input: ServiceRef): Command<Service> {
   return (state, context) => {
@@ -117,7 +118,7 @@ export function restartService(input: ServiceRef): Command<Service> {
       });
     const changeSet = new ChangeSet();
     const next = changeSet.replace("service", service, {
-      ...withoutLastChange(service),
+      ...withoutStop(withoutLastChange(service)),
       force: service.force + 1,
       isRollback: false,
       changeReason: "restarted by request",
@@ -170,8 +171,21 @@ export function revertToVersion(
   context: CommandContext,
   isAbort = false,
 ): CommandOutcome<Service> {
-  const change = `version ${service.version} → ${targetVersion}${isAbort ? " (rollout aborted)" : ""}`;
   const changeSet = new ChangeSet();
+  const next = applyRollback(changeSet, service, targetVersion, context, isAbort);
+  restartDependents(state, changeSet, [next], context);
+  return changeSet.finish(next);
+}
+
+/** Adds the rollback of one service to a change set. The caller restarts its dependents. */
+export function applyRollback(
+  changeSet: ChangeSet,
+  service: Service,
+  targetVersion: number,
+  context: CommandContext,
+  isAbort = false,
+): Service {
+  const change = `version ${service.version} → ${targetVersion}${isAbort ? " (rollout aborted)" : ""}`;
   const next = changeSet.replace("service", service, {
     ...withoutLastChange(service),
     version: targetVersion,
@@ -182,8 +196,12 @@ export function revertToVersion(
     updatedAtMs: context.nowMs,
   });
   changeSet.event(serviceEvent("service.rolled_back", next, change));
-  restartDependents(state, changeSet, [next], context);
-  return changeSet.finish(next);
+  return next;
+}
+
+/** Returns the service without its `stopped` field, so that it has tasks again. */
+export function withoutStop({ stopped: _stopped, ...rest }: Service): Service {
+  return rest;
 }
 
 /**
@@ -211,7 +229,7 @@ export function removeService(input: ServiceRef): Command<Service> {
   };
 }
 
-function findServiceForUpdate(state: State, verb: string, { ref, ifMatch }: ServiceRef): Service {
+export function findServiceForUpdate(state: State, verb: string, { ref, ifMatch }: ServiceRef): Service {
   const service = resolveService(state, ref);
   checkIndex(`${service.name} (${verb})`, service, ifMatch);
   return service;

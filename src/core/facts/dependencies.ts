@@ -1,6 +1,6 @@
 // Evaluates `depends_on`: a service waits for its dependencies before its first tasks and before the tasks of a new
 // version. It waits once per change; moved, restarted or added tasks do not wait again. It does not wait for services
-// that are scaled to zero, removed or suspended. Pure.
+// that are scaled to zero, stopped, removed or suspended. Pure.
 
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import type { Rollout } from "../model/rollout.ts";
@@ -29,6 +29,7 @@ export function unmetDependency(
   tasks: readonly Task[],
 ): UnmetDependency | undefined {
   const { dependsOn = [] } = version.spec;
+  if (service.stopped === true) return undefined;
   if (dependsOn.length === 0 || service.isRollback || hasVersionStarted(world, service, version, tasks))
     return undefined;
   const isFirstDeployment =
@@ -65,7 +66,7 @@ function isChanging(world: World, service: Service): boolean {
 
 function checkDependency(world: World, target: Service, dependency: Dependency): string | undefined {
   const version = world.state.serviceVersion.get(versionKey(target.id, target.version));
-  if (version === undefined) return undefined;
+  if (version === undefined || target.stopped === true) return undefined;
   const unmetCondition = isJobMode(target.mode)
     ? checkJobDependency(world, target, version, dependency)
     : checkServiceDependency(world, target, version, dependency);

@@ -82,6 +82,10 @@ export type Service = {
   readonly isAborted?: true;
   /** Jobs only. A suspended job starts no runs automatically. `requested` counts the runs that users have requested. */
   readonly job?: { readonly suspended: boolean; readonly requested: number };
+  /** Jobs only. The numbers of the runs that a user has asked to cancel. */
+  readonly runsToCancel?: readonly number[];
+  /** Set by `davit stop`. The service has no tasks until it is started, restarted, scaled or deployed. */
+  readonly stopped?: true;
   /** The reason for the last change, shown in updateStatus. */
   readonly changeReason: string;
   /** Unfinished moves of tasks to other nodes, planned by a rebalance. Absent if there are none. */

@@ -7,11 +7,13 @@ export const MIN_IDLE_MS = 10_000;
 export const MAX_WAKE_PORTS = 20;
 
 /**
- * Returns the configured number of replicas, or the reduced number (`asleep`) while the service sleeps. Returns
- * undefined if the service is not replicated.
+ * Returns the configured number of replicas, or the reduced number (`asleep`) while the service sleeps, or 0
+ * while it is stopped. Returns undefined if the service is not replicated.
  */
-export function desiredReplicas({ mode, asleep: idleReplicas }: Pick<Service, "mode" | "asleep">): number | undefined {
-  return mode.kind === "replicated" ? Math.min(idleReplicas ?? mode.replicas, mode.replicas) : undefined;
+export function desiredReplicas(service: Pick<Service, "mode" | "asleep" | "stopped">): number | undefined {
+  const { mode, asleep: idleReplicas, stopped } = service;
+  if (mode.kind !== "replicated") return undefined;
+  return stopped === true ? 0 : Math.min(idleReplicas ?? mode.replicas, mode.replicas);
 }
 
 /** Returns the service without its `asleep` field, so that it has its configured number of replicas again. */

@@ -190,7 +190,7 @@ type SlotSets = {
 
 function slotsOf(view: ClusterView, snapshot: ServiceSnapshot): SlotSets {
   const { service, version, tasks } = snapshot;
-  const replicas = desiredReplicas(service);
+  const replicas = service.stopped === true ? 0 : desiredReplicas(service);
   if (replicas !== undefined) {
     const bySlot = Map.groupBy(tasks, ({ record }) => record.slot);
     const slots = Array.from({ length: replicas }, (_, index) => slotOf(index + 1, bySlot.get(index + 1) ?? []));
@@ -227,7 +227,8 @@ function stopSurplusTasks(
   pruneHistory(
     builder,
     surplusTasks.filter(({ hasEnded }) => hasEnded),
-    historyLimitWhileAsleep(snapshot),
+    // A stopped service keeps its containers, so that their logs stay readable.
+    service.stopped === true ? Infinity : historyLimitWhileAsleep(snapshot),
   );
 }
 
@@ -246,6 +247,7 @@ function historyLimitWhileAsleep({
 }
 
 function surplusReason(view: ClusterView, service: Service, { record }: EvaluatedTask): string {
+  if (service.stopped === true) return "its service was stopped";
   if (service.asleep !== undefined) return "its service is idle: it had no connections";
   if (service.mode.kind === "replicated") return `scaled to ${service.mode.replicas}`;
   const node = view.node(record.nodeId);

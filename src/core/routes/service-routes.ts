@@ -54,7 +54,9 @@ export function buildServiceSection(
     ...(spec.links === undefined ? {} : { links: spec.links }),
     ports: service === undefined ? [] : bindablePorts(publishedPortsOf(spec.template.ports, service.ports ?? [])),
     namedPorts: namedPortsOf(spec.template.ports),
-    ...(spec.scale === undefined || service === undefined ? {} : { waking: spec.scale.ports.filter(isPort) }),
+    ...(spec.scale === undefined || service === undefined || service.stopped === true
+      ? {}
+      : { waking: spec.scale.ports.filter(isPort) }),
     ...(spec.reach?.policy === undefined ? {} : { policy: policyRulesOf(state, spec.reach.policy) }),
     endpoints: endpointTasks.map((task, index) => endpointOf(task, endpointStates[index] ?? "waiting")),
   };

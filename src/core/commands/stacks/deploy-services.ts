@@ -11,7 +11,7 @@ import { canResize } from "../../plan/rollout/resize.ts";
 import type { CommandContext } from "../command.ts";
 import { describeMode, describeSpecChange, joinDifferences, renderMode, renderRoutes } from "./describe-change.ts";
 import { releaseAddress, needsVirtualAddress } from "../service-address.ts";
-import { applySpec, checkPorts, serviceEvent } from "../services.ts";
+import { applySpec, checkPorts, serviceEvent, withoutStop } from "../services.ts";
 import { deployUnchangedService } from "../retry-rollout.ts";
 import { currentVersion, specOf, versionRecord } from "../versions.ts";
 import { type DeployContext, nameTakenError, byName, addStep } from "./deployment.ts";
@@ -91,14 +91,22 @@ function updateExisting(deploy: DeployContext, service: Service, spec: ServiceSp
   const isNewVersion = hashes.hash !== current.hash;
   const modeChange = describeMode(service.mode, spec.mode);
   const force = deploy.servicesToRestart.has(spec.name) && !isJobMode(spec.mode);
-  if (!isNewVersion && modeChange === undefined && !force) return false;
+  if (!isNewVersion && modeChange === undefined && !force && service.stopped !== true) return false;
   const description = joinDifferences([
     ...(isNewVersion ? describeSpecChange(current.spec, spec) : []),
     ...(modeChange === undefined ? [] : [modeChange]),
     ...(force ? ["restarted with a service that it depends on"] : []),
+    ...(service.stopped === true ? ["started"] : []),
   ]);
   const change = { isNew: isNewVersion, force, reason: description };
-  const next = applySpec(state, changeSet, withAddressAndPorts(deploy, service, spec), spec, change, context);
+  const next = applySpec(
+    state,
+    changeSet,
+    withAddressAndPorts(deploy, withoutStop(service), spec),
+    spec,
+    change,
+    context,
+  );
   changeSet.event(serviceEvent("service.updated", next, description));
   const isInPlace = canResize(current.spec.template, spec.template);
   const replacesTasks = force || (hashes.templateHash !== current.templateHash && !isInPlace);

@@ -3,21 +3,23 @@
 // returns the same steps. Pure.
 
 import { DavitError } from "../../model/errors.ts";
-import type { StackSpec } from "../../model/service-spec.ts";
+import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import type { DeployStepView } from "../../../contract/stacks.ts";
-import { dependentsToRestart } from "../checks/check-dependencies.ts";
+import type { State } from "../../model/world.ts";
+import { dependentsToRestart, validateDependencies } from "../checks/check-dependencies.ts";
 import { validateCertificateReferences } from "../certificates.ts";
 import { checkStack } from "../checks/check-spec.ts";
-import type { Command } from "../command.ts";
+import type { Command, CommandContext } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
-import { deployWarnings } from "./deploy-warnings.ts";
+import { specOf } from "../versions.ts";
+import { deployWarnings, serviceWarnings } from "./deploy-warnings.ts";
 import { resolveFolderVolumes } from "../volumes/folder-volumes.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
 import { withStoredImage } from "../images.ts";
 import { createAddressAllocator } from "../service-address.ts";
 import { assignPublishedPorts } from "../published-ports.ts";
 import type { IncomingSecret } from "../checks/check-secrets.ts";
-import { deploySecrets, resolveSecrets } from "./stack-secrets.ts";
+import { deploySecrets, resolveSecrets, storeSecret } from "./stack-secrets.ts";
 import type { DeployContext } from "./deployment.ts";
 import { deployService, changedTemplates, removeServices, specsOutside } from "./deploy-services.ts";
 import { deployNetwork, removeNetworks } from "./deploy-networks.ts";
@@ -35,27 +37,12 @@ export type DeployResult = {
  */
 export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret[] = []): Command<DeployResult> {
   return (state, context) => {
-    const resolvedSpec = resolveFolderVolumes(state, desired, context.hash);
-    const services = resolvedSpec.services.map((service) =>
-      withStoredImage(state, `deploy ${resolvedSpec.name}`, service),
-    );
-    const spec = { ...resolvedSpec, services: resolveSecrets(state, resolvedSpec.name, services, secrets) };
+    const spec = resolveStack(state, desired, secrets, context);
     checkStack(spec, specsOutside(state, spec.name), context);
     const servicesToRestart = dependentsToRestart(spec.services, changedTemplates(state, spec, context));
     throwIfInvalid(`deploy ${spec.name}`, validateCertificateReferences(spec.services, state));
-    const deploy: DeployContext = {
-      state,
-      context,
-      changeSet: new ChangeSet(),
-      steps: [],
-      warnings: [...deployWarnings(state, spec)],
-      stack: spec.name,
-      servicesToRestart,
-      nextAddress: createAddressAllocator(state),
-      ports: assignPublishedPorts(state, spec.name, spec.services),
-    };
-    for (const config of spec.configs ?? [])
-      if (!state.configFile.has(config.id)) deploy.changeSet.change({ op: "put", kind: "configFile", record: config });
+    const deploy = beginDeployment(state, context, spec, spec.services, servicesToRestart);
+    deploy.warnings.push(...deployWarnings(state, spec));
     deploySecrets(deploy, spec.services, secrets);
     for (const network of spec.networks) deployNetwork(deploy, network);
     for (const volume of spec.volumes) deployVolume(deploy, volume);
@@ -63,6 +50,93 @@ export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret
     removeServices(deploy, new Set(spec.services.map((service) => service.name)));
     removeNetworks(deploy, new Set(spec.networks.map((network) => network.name)));
     return deploy.changeSet.finish({ stack: spec.name, steps: deploy.steps, warnings: deploy.warnings });
+  };
+}
+
+/**
+ * Deploys only the services of `desired` and leaves the stack's other services as they are. It removes nothing, and
+ * restarts no dependents. Throws like `deployStack`.
+ */
+export function deployPartOfStack(desired: StackSpec, secrets: readonly IncomingSecret[] = []): Command<DeployResult> {
+  return (state, context) => {
+    const spec = resolveStack(state, desired, secrets, context);
+    const otherServices = [...state.service.values()]
+      .filter((service) => service.stack === spec.name && !spec.services.some(({ name }) => name === service.name))
+      .map((service) => specOf(state, service));
+    const allServices = [...otherServices, ...spec.services];
+    checkPartOfStack(spec, otherServices, specsOutside(state, spec.name), context);
+    throwIfInvalid(`deploy ${spec.name}`, validateCertificateReferences(spec.services, state));
+    const deploy = beginDeployment(state, context, spec, allServices, new Set());
+    deploy.warnings.push(...serviceWarnings(state, spec.services));
+    deploy.steps.push(...secrets.map((secret) => storeSecret(state, secret, spec.name, context, deploy.changeSet)));
+    for (const network of spec.networks) deployNetwork(deploy, network);
+    for (const volume of spec.volumes) deployVolume(deploy, volume);
+    for (const service of spec.services) deployService(deploy, service, allServices);
+    deploy.warnings.push(...missingDependencyWarnings(spec.services, allServices));
+    return deploy.changeSet.finish({ stack: spec.name, steps: deploy.steps, warnings: deploy.warnings });
+  };
+}
+
+/** Like `checkStack`, but the services that these depend on need not be deployed yet. */
+function checkPartOfStack(
+  spec: StackSpec,
+  otherServices: readonly ServiceSpec[],
+  outsideServices: readonly ServiceSpec[],
+  context: CommandContext,
+): void {
+  const withOptionalDependencies = (service: ServiceSpec): ServiceSpec => ({
+    ...service,
+    ...(service.dependsOn && { dependsOn: service.dependsOn.map((one) => ({ ...one, required: false })) }),
+  });
+  const services = spec.services.map(withOptionalDependencies);
+  checkStack({ ...spec, services }, [...outsideServices, ...otherServices], context);
+  throwIfInvalid(
+    `deploy ${spec.name}`,
+    validateDependencies([...otherServices.map(withOptionalDependencies), ...services]),
+  );
+}
+
+function missingDependencyWarnings(services: readonly ServiceSpec[], deployed: readonly ServiceSpec[]): string[] {
+  return services.flatMap(({ name, dependsOn = [] }) =>
+    dependsOn
+      .filter(({ service }) => !deployed.some((other) => other.name === service))
+      .map(({ service }) => `${name} depends on ${service}, which is not deployed`),
+  );
+}
+
+/** Replaces folders, image names and secret names in the specification with what the cluster has stored for them. */
+function resolveStack(
+  state: State,
+  desired: StackSpec,
+  secrets: readonly IncomingSecret[],
+  context: CommandContext,
+): StackSpec {
+  const spec = resolveFolderVolumes(state, desired, context.hash);
+  const services = spec.services.map((service) => withStoredImage(state, `deploy ${spec.name}`, service));
+  return { ...spec, services: resolveSecrets(state, spec.name, services, secrets) };
+}
+
+/** Assigns ports and stores the configs. `allServices` are the stack's services after the deployment. */
+function beginDeployment(
+  state: State,
+  context: CommandContext,
+  spec: StackSpec,
+  allServices: readonly ServiceSpec[],
+  servicesToRestart: ReadonlySet<string>,
+): DeployContext {
+  const changeSet = new ChangeSet();
+  for (const config of spec.configs ?? [])
+    if (!state.configFile.has(config.id)) changeSet.change({ op: "put", kind: "configFile", record: config });
+  return {
+    state,
+    context,
+    changeSet,
+    steps: [],
+    warnings: [],
+    stack: spec.name,
+    servicesToRestart,
+    nextAddress: createAddressAllocator(state),
+    ports: assignPublishedPorts(state, spec.name, allServices),
   };
 }
 

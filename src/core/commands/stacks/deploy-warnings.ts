@@ -1,7 +1,7 @@
 // Collects the warnings for a deployment that is valid but may surprise the user. Pure.
 
 import { declaredName, volumesWithData } from "../../facts/per-replica-volumes.ts";
-import type { StackSpec } from "../../model/service-spec.ts";
+import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { placementWarnings } from "../checks/placement-warnings.ts";
 import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
@@ -18,8 +18,14 @@ export function deployWarnings(state: State, spec: StackSpec): readonly string[]
   );
   return [
     ...orphanedVolumes.map((volume) => `volume ${volume.name} is no longer in the stack; its data stays`),
-    ...placementWarnings(state, spec.services),
-    ...spec.services.flatMap((service) => sharedVolumeWarning(service) ?? []),
-    ...spec.services.flatMap((service) => retainedDataNote(service, state.volume.values()) ?? []),
+    ...serviceWarnings(state, spec.services),
+  ];
+}
+
+export function serviceWarnings(state: State, services: readonly ServiceSpec[]): readonly string[] {
+  return [
+    ...placementWarnings(state, services),
+    ...services.flatMap((service) => sharedVolumeWarning(service) ?? []),
+    ...services.flatMap((service) => retainedDataNote(service, state.volume.values()) ?? []),
   ];
 }

@@ -6,7 +6,7 @@ import type { JobSpec, JobState, NextRunTime } from "../../model/job.ts";
 import { pruneTask, pruneOrphans } from "../prune.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import type { ServiceSnapshot } from "../service-snapshot.ts";
-import { stopRunTasks, type JobContext, planRun } from "./run.ts";
+import { finishRun, stopRunTasks, type JobContext, planRun } from "./run.ts";
 import { planStarts } from "./starts.ts";
 
 /** Plans the next steps of a job. */
@@ -19,7 +19,11 @@ export function planJob(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRun
   const stepCountBefore = builder.steps.length;
   for (const task of tasks) builder.finishDeregistration(task);
   pruneOrphans(builder, tasks);
-  for (const run of runs.filter(({ state }) => state === "running")) planRun(context, run);
+  for (const run of runs.filter(({ state }) => state === "running")) {
+    if (service.stopped === true) finishRun(context, run, "cancelled", "the job was stopped");
+    else if (service.runsToCancel?.includes(run.number) === true) finishRun(context, run, "cancelled", "by request");
+    else planRun(context, run);
+  }
   if (builder.steps.length > stepCountBefore) return;
   planStarts(context);
   planRunHistory(context);

@@ -30,10 +30,11 @@ export function planStarts(context: JobContext): void {
   const { service, version } = snapshot;
   const jobControl = service.job ?? { suspended: false, requested: 0 };
   if (jobControl.requested > job.requested) return startRun(context, "requested", { requested: jobControl.requested });
-  const scheduleKey = scheduleKeyOf(context, jobControl.suspended);
+  const isSuspended = jobControl.suspended || service.stopped === true;
+  const scheduleKey = scheduleKeyOf(context, isSuspended);
   if (scheduleKey !== job.scheduleKey)
     return void builder.steps.push({ kind: "job", job: rescheduledState(context, scheduleKey) });
-  if (jobControl.suspended) return;
+  if (isSuspended) return;
   if (spec.schedule !== undefined) return planScheduledRun(context);
   if (spec.after.length > 0) return planRunAfterJobs(context);
   const currentDeploymentKey = deploymentKey(service, version);

@@ -1,0 +1,95 @@
+// Adapts command lines that people type by habit from Docker Compose: moves its global flags behind the command, and
+// explains the flags that davit does not have. Pure.
+
+import { DavitError } from "../core/model/errors.ts";
+
+/** The flags that Docker Compose takes before the command, with their long names. All have a value. */
+const GLOBAL_FLAGS: ReadonlyMap<string, string> = new Map([
+  ["-f", "--file"],
+  ["-p", "--project-name"],
+  ...["--file", "--project-name", "--env-file", "--project-directory", "--profile"].map(
+    (flag) => [flag, flag] as const,
+  ),
+]);
+/** The commands that read a whole Compose file. They call the stack's name --name. */
+const FILE_COMMANDS = ["deploy", "export", "stack config"];
+const PROJECT_COMMANDS = "ps logs exec run cp port-forward restart stop start down".split(" ");
+
+const GRACE_PERIOD = "set stop_grace_period in the Compose file";
+const USE_PORT_FORWARD = "the container gets no connections; davit port-forward reaches a port of a service";
+const SET_IN_FILE = "set it in the Compose file, and run davit deploy";
+const USE_JSON = "use --json";
+
+/** For each command: Docker Compose's flags that it does not have, separated by spaces, and what to do instead. */
+const UNSUPPORTED_FLAGS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  deploy: {
+    "--force-recreate --always-recreate-deps": "run davit deploy, then davit restart",
+    "--scale": "set deploy.replicas in the Compose file, or run davit service scale",
+    "-t": GRACE_PERIOD,
+    "--wait-timeout": "use --timeout, such as --timeout 60s",
+    "--no-build": "leave it out: davit builds only with --build",
+    "--no-recreate --no-start": "name the services to deploy: davit deploy SERVICE",
+    "--attach --attach-dependencies --no-attach --abort-on-container-exit --exit-code-from":
+      "services run in the background: use davit logs -f, or davit run for a command and its exit code",
+    "-V --renew-anon-volumes": "davit volume rm removes a volume",
+    "-w --watch": "run davit deploy --build after a change",
+  },
+  ps: { "-q --quiet --format --filter --status --no-trunc": USE_JSON, "--services": "use davit service ls" },
+  logs: { "--index": "name the task: davit service logs STACK_SERVICE.2" },
+  exec: { "-d --detach": "start the command with sh -c 'COMMAND &'", "--privileged": SET_IN_FILE },
+  run: {
+    "-d --detach":
+      "the container ends with this command; for work in the background, define a job and use davit job run",
+    "-p --publish -P --service-ports --use-aliases": `${USE_PORT_FORWARD}. To name the stack, use --project-name`,
+    "-v --volume -l --label --cap-add --cap-drop": SET_IN_FILE,
+    "--name": "davit names the container. To name the stack, use --project-name",
+    "--build --pull": "it runs the deployed image: run davit deploy --build SERVICE first",
+    "--env-from-file": "use -e, or set env_file in the Compose file",
+  },
+  cp: {
+    "-a --archive": "copied files belong to root; change that with davit exec SERVICE chown",
+    "-L --follow-link": "name the target of the link",
+    "--all": "leave it out: files are copied into all running tasks",
+  },
+  restart: { "-t": GRACE_PERIOD, "--no-deps": "only services with depends_on restart: true restart too" },
+  stop: { "-t": GRACE_PERIOD },
+  start: { "--wait": "leave it out: davit waits unless you use --detach" },
+  down: { "-t": GRACE_PERIOD, "--rmi": "nodes remove unused images by themselves" },
+};
+
+/** Turns `-p shop logs` into `logs --project-name shop`. Other command lines are returned unchanged. */
+export function moveGlobalFlags(args: readonly string[]): readonly string[] {
+  const moved: (readonly [flag: string, value: string])[] = [];
+  let index = 0;
+  for (;;) {
+    const [typed = "", inlineValue] = splitFlag(args[index] ?? "");
+    const flag = GLOBAL_FLAGS.get(typed);
+    if (flag === undefined) break;
+    moved.push([flag, inlineValue ?? args[index + 1] ?? ""]);
+    index += inlineValue === undefined ? 2 : 1;
+  }
+  const words = args.slice(index, index + (args[index] === "stack" ? 2 : 1));
+  const command = words.join(" ");
+  const rest = args.slice(index + words.length);
+  if (command === "up" && moved.length > 0) return ["up"];
+  if (FILE_COMMANDS.includes(command))
+    return [...words, ...[...moved.flat(), ...rest].map((arg) => arg.replace(/^--project-name(?==|$)/, "--name"))];
+  if (!PROJECT_COMMANDS.includes(command) && command !== "stack rollback") return args;
+  // These commands act on the deployed services, whichever profile they came from.
+  return [...words, ...moved.filter(([flag]) => flag !== "--profile").flat(), ...rest];
+}
+
+/** Throws `invalid_input` for a flag of Docker Compose that the command lacks. `args` ends before any `--`. */
+export function rejectUnsupportedFlags([command = "", ...args]: readonly string[]): void {
+  const hints = Object.hasOwn(UNSUPPORTED_FLAGS, command) ? Object.entries(UNSUPPORTED_FLAGS[command] ?? {}) : [];
+  for (const [flag = ""] of args.map(splitFlag)) {
+    const hint = hints.find(([flags]) => flags.split(" ").includes(flag))?.[1];
+    if (hint !== undefined)
+      throw new DavitError("invalid_input", `davit ${command} does not support ${flag}`, { hint });
+  }
+}
+
+function splitFlag(arg: string): readonly string[] {
+  const index = arg.indexOf("=");
+  return index === -1 ? [arg] : [arg.slice(0, index), arg.slice(index + 1)];
+}

@@ -1,0 +1,114 @@
+// Finds the stack and the services that a command such as `davit logs web` refers to. As in Docker Compose, the stack
+// is that of the Compose file in this directory or a parent, and services have their short names.
+
+import type { ServiceView } from "../../contract/services.ts";
+import { closestMatch } from "../../core/model/closest-match.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import { COMPOSE_FLAGS, type ComposeFlags, findStackName } from "../compose-files.ts";
+import type { CliContext } from "../context.ts";
+import { createCompleter, manyRefs } from "../refs.ts";
+
+/** The flags that select the stack. */
+export const PROJECT_FLAGS = {
+  projectName: {
+    kind: "parsed",
+    parse: String,
+    optional: true,
+    brief: "the stack (default: that of the Compose file in this directory or a parent)",
+    placeholder: "STACK",
+  },
+  file: { ...COMPOSE_FLAGS.file, brief: "Compose file that names the stack" },
+  envFile: { ...COMPOSE_FLAGS.envFile, hidden: true },
+  projectDirectory: { ...COMPOSE_FLAGS.projectDirectory, hidden: true },
+} as const;
+export const PROJECT_ALIASES = { p: "projectName", f: "file" } as const;
+export type ProjectFlags = Pick<ComposeFlags, "file" | "envFile" | "projectDirectory"> & {
+  readonly projectName?: string;
+};
+
+/** Completes the short names of the folder's stack, or else the full names of all services. */
+export const projectServiceNames = createCompleter(async (client, context) => {
+  const stack = await findProject(context, {});
+  const services = await client("GET /v1/services", stack === undefined ? {} : { stack });
+  return services.map((service) => (stack === undefined ? service.name : shortName(service)));
+});
+
+export const OPTIONAL_SERVICES = {
+  ...manyRefs(
+    "SERVICE",
+    "names as in the Compose file, or full names (default: all of the stack)",
+    projectServiceNames,
+  ),
+  minimum: 0,
+} as const;
+
+/** Returns the stack's name, or undefined if neither a flag, a variable nor a Compose file names one. */
+export async function findProject(
+  context: CliContext,
+  { projectName, ...flags }: ProjectFlags,
+): Promise<string | undefined> {
+  return projectName ?? (await findStackName(context, flags));
+}
+
+/** Like `findProject`, but throws `invalid_input` if there is none. */
+export async function requireProject(context: CliContext, flags: ProjectFlags): Promise<string> {
+  const stack = await findProject(context, flags);
+  if (stack !== undefined) return stack;
+  throw new DavitError("invalid_input", "there is no Compose file in this directory or its parents", {
+    hint: "change to the project's directory, or name the stack with --project-name; davit stack ls lists the stacks",
+  });
+}
+
+/** Returns the named services, or all of the stack if `names` is empty. Throws `not_found`. */
+export async function findServices(
+  context: CliContext,
+  flags: ProjectFlags,
+  names: readonly string[],
+): Promise<readonly ServiceView[]> {
+  const stack = await (names.length === 0 ? requireProject(context, flags) : findProject(context, flags));
+  const client = await context.client();
+  const allServices = await client("GET /v1/services");
+  const members = allServices.filter((service) => stack !== undefined && service.stack === stack);
+  if (names.length === 0) {
+    if (members.length === 0) throw notDeployedError(stack ?? "");
+    return members;
+  }
+  const candidates = flags.projectName === undefined ? allServices : members;
+  const services = names.map((name) => {
+    const found = members.find((one) => shortName(one) === name) ?? candidates.find((one) => one.name === name);
+    if (found === undefined) throw unknownServiceError(name, stack, members);
+    return found;
+  });
+  return [...new Set(services)];
+}
+
+export async function findService(context: CliContext, flags: ProjectFlags, name: string): Promise<ServiceView> {
+  const [service] = await findServices(context, flags, [name]);
+  if (service === undefined) throw unknownServiceError(name, undefined, []);
+  return service;
+}
+
+function shortName({ name, stack }: ServiceView): string {
+  return stack !== undefined && name.startsWith(`${stack}_`) ? name.slice(stack.length + 1) : name;
+}
+
+function notDeployedError(stack: string): DavitError {
+  return new DavitError("not_found", `stack ${stack} is not deployed`, {
+    hint: "davit deploy deploys it. If it has another name, use --project-name; davit stack ls lists the stacks",
+  });
+}
+
+function unknownServiceError(name: string, stack: string | undefined, members: readonly ServiceView[]): DavitError {
+  if (stack === undefined)
+    return new DavitError("not_found", `there is no service '${name}'`, {
+      hint: "short names work in the project's directory, or with --project-name; davit service ls lists the full names",
+    });
+  if (members.length === 0) return notDeployedError(stack);
+  const names = members.map(shortName);
+  const closest = closestMatch(name, names);
+  return new DavitError(
+    "not_found",
+    `stack ${stack} has no service '${name}'${closest === undefined ? "" : `; did you mean ${closest}?`}`,
+    { hint: `its services are ${names.join(", ")}. A new service must be deployed first: davit deploy ${name}` },
+  );
+}

@@ -1,0 +1,77 @@
+// Defines `davit ps`, which lists the tasks of the cluster, of a stack, or of services of the current folder's stack.
+
+import { buildCommand } from "@stricli/core";
+import type { TaskView } from "../../contract/tasks.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import { type CliContext, JSON_FLAG, printJson } from "../context.ts";
+import { manyRefs, stackNames } from "../refs.ts";
+import { printTasks } from "../render/tasks.ts";
+import { findProject, findServices, PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags } from "./project.ts";
+
+type Flags = ProjectFlags & { readonly all: boolean; readonly node?: string; readonly json: boolean };
+
+export const ps = buildCommand<Flags, string[], CliContext>({
+  docs: { brief: "list the tasks of all services, or of a stack; a task is one container" },
+  parameters: {
+    aliases: { ...PROJECT_ALIASES, a: "all" },
+    positional: {
+      ...manyRefs(
+        "STACK|SERVICE",
+        "stacks, or services of this folder's stack (default: the whole cluster)",
+        stackNames,
+      ),
+      minimum: 0,
+    },
+    flags: {
+      all: { kind: "boolean", brief: "include stopped tasks", default: false },
+      node: {
+        kind: "parsed",
+        parse: String,
+        optional: true,
+        brief: "show only tasks on this node",
+        placeholder: "NODE",
+      },
+      json: JSON_FLAG,
+      ...PROJECT_FLAGS,
+      projectName: { ...PROJECT_FLAGS.projectName, brief: "show only this stack" },
+    },
+  },
+  async func({ all, node, json, ...project }, ...names) {
+    const client = await this.client();
+    const isSelected = await taskFilter(this, project, names);
+    const tasks = (await client("GET /v1/tasks", { all, ...(node === undefined ? {} : { node }) })).filter(isSelected);
+    if (json) printJson(this, tasks);
+    else printTasks(this, tasks);
+  },
+});
+
+async function taskFilter(
+  context: CliContext,
+  flags: ProjectFlags,
+  names: readonly string[],
+): Promise<(task: TaskView) => boolean> {
+  const hasProjectFlag = Object.values(flags).some((value) => value !== undefined);
+  if (names.length === 0 && !hasProjectFlag) return () => true;
+  if (names.length === 0) {
+    const [service] = await findServices(context, flags, []);
+    return ({ stack }) => stack === service?.stack;
+  }
+  const client = await context.client();
+  const stacks = hasProjectFlag ? [] : (await client("GET /v1/stacks")).filter(({ name }) => names.includes(name));
+  const serviceNames = names.filter((name) => !stacks.some((stack) => stack.name === name));
+  const services = serviceNames.length === 0 ? [] : await findServicesOrExplain(context, flags, serviceNames);
+  return (task) => stacks.some(({ name }) => name === task.stack) || services.some(({ id }) => id === task.serviceId);
+}
+
+/** Outside a project, an unknown name is more likely meant as a stack than as a service. */
+async function findServicesOrExplain(context: CliContext, flags: ProjectFlags, names: readonly string[]) {
+  try {
+    return await findServices(context, flags, names);
+  } catch (error) {
+    const isUnknown = error instanceof DavitError && error.code === "not_found";
+    if (!isUnknown || (await findProject(context, flags)) !== undefined) throw error;
+    throw new DavitError("not_found", error.message.replace("no service", "no stack or service"), {
+      hint: "davit stack ls and davit service ls list the names",
+    });
+  }
+}

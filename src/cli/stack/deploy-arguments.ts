@@ -1,0 +1,66 @@
+// Handles the arguments that `davit deploy` shares with `docker compose up`: the names of services, and flags for what
+// davit does anyway. Pure.
+
+import { get } from "../../compose/tree/node.ts";
+import { selectServices, usedSecretNames } from "../../core/commands/stacks/select-services.ts";
+import { closestMatch } from "../../core/model/closest-match.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import type { ComposeResult } from "../compose-files.ts";
+
+export const COMPOSE_UP_FLAGS = {
+  noDeps: {
+    kind: "boolean",
+    brief: "no effect: deploy SERVICE touches no other service",
+    default: false,
+    hidden: true,
+  },
+  removeOrphans: { kind: "boolean", brief: "no effect: they are always removed", default: false, hidden: true },
+  wait: { kind: "boolean", brief: "wait even with --detach", default: false, hidden: true },
+} as const;
+export type ComposeUpFlags = { readonly noDeps: boolean; readonly removeOrphans: boolean; readonly wait: boolean };
+
+/** Throws `invalid_input` for arguments that contradict each other or are misplaced. */
+export function checkDeployArguments(flags: ComposeUpFlags, names: readonly string[]): void {
+  const file = names.find((name) => /\.ya?ml$/.test(name));
+  if (file !== undefined)
+    throw new DavitError("invalid_input", `unexpected argument '${file}'`, { hint: "use -f to name a Compose file" });
+  if (flags.removeOrphans && names.length > 0)
+    throw new DavitError("invalid_input", "--remove-orphans applies only to a whole stack", {
+      hint: "leave out the flag, or the names of services",
+    });
+}
+
+/** Keeps only the named services, and the builds and secrets that they need. Without names it keeps everything. */
+export function withOnlyServices(compose: ComposeResult, names: readonly string[]): ComposeResult {
+  if (names.length === 0) return compose;
+  const stack = selectServices(
+    compose.stack,
+    names.map((name) => fullNameOf(compose, name)),
+  );
+  const images = new Set(stack.services.map(({ template }) => template.container.image));
+  const secretNames = usedSecretNames(stack);
+  return {
+    ...compose,
+    stack,
+    builds: compose.builds.filter(({ image }) => images.has(image)),
+    secrets: compose.secrets.filter(({ name }) => secretNames.has(name)),
+  };
+}
+
+function fullNameOf({ stack, merged }: ComposeResult, name: string): string {
+  const fullNames = stack.services.map((service) => service.name);
+  const fullName = [`${stack.name}_${name}`, name].find((candidate) => fullNames.includes(candidate));
+  if (fullName !== undefined) return fullName;
+  const declared = get(merged, "services");
+  if (declared?.kind === "map" && declared.entries.has(name))
+    throw new DavitError("invalid_input", `cannot deploy ${name}: none of its profiles is active`, {
+      hint: "activate one with --profile",
+    });
+  const shortNames = fullNames.map((one) => one.slice(stack.name.length + 1));
+  const closest = closestMatch(name, shortNames);
+  throw new DavitError(
+    "not_found",
+    `the Compose file has no service '${name}'${closest === undefined ? "" : `; did you mean ${closest}?`}`,
+    { hint: `its services are ${shortNames.join(", ")}` },
+  );
+}

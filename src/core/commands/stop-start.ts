@@ -1,0 +1,32 @@
+// Defines the commands that stop and start a service. A stopped service keeps its specification, replicas, address and
+// ports, but has no tasks: connections do not wake it, and a job starts no runs. Pure.
+
+import type { Service } from "../model/records.ts";
+import { withoutSleep } from "../model/scale.ts";
+import { ChangeSet } from "./change-set.ts";
+import { type Command, unchanged } from "./command.ts";
+import { findServiceForUpdate, type ServiceRef, serviceEvent, withoutStop } from "./services.ts";
+
+/** Stops all tasks of a service, and cancels the active runs of a job. */
+export function stopService(input: ServiceRef): Command<Service> {
+  return (state, { nowMs }) => {
+    const service = findServiceForUpdate(state, "stop", input);
+    if (service.stopped === true) return unchanged(service);
+    const changeSet = new ChangeSet();
+    const next = changeSet.replace("service", service, { ...withoutSleep(service), stopped: true, updatedAtMs: nowMs });
+    changeSet.event(serviceEvent("service.stopped", next, ""));
+    return changeSet.finish(next);
+  };
+}
+
+/** Starts a stopped service, or wakes one that is scaled down because it is idle. A suspended job stays suspended. */
+export function startService(input: ServiceRef): Command<Service> {
+  return (state, { nowMs }) => {
+    const service = findServiceForUpdate(state, "start", input);
+    if (service.stopped !== true && service.asleep === undefined) return unchanged(service);
+    const changeSet = new ChangeSet();
+    const next = changeSet.replace("service", service, { ...withoutStop(withoutSleep(service)), updatedAtMs: nowMs });
+    changeSet.event(serviceEvent("service.started", next, ""));
+    return changeSet.finish(next);
+  };
+}

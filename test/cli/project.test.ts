@@ -1,0 +1,299 @@
+// Tests the commands that work as in Docker Compose, in a project's folder and with short service names.
+
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { wakeServices } from "../../src/core/commands/idle-scaling.ts";
+import { readUpOptions } from "../../src/coordinator/options.ts";
+import { serve, until } from "../api/serving.ts";
+import { Harness, type HarnessOptions } from "./harness.ts";
+
+const COMPOSE = `
+services:
+  web:
+    image: web:\${WEB:-v1}
+    deploy: { replicas: 3 }
+    depends_on: { db: { condition: service_started, restart: true } }
+    ports: ["8080:80"]
+    x-davit: { ingress: [{ host: shop.example.com }] }
+  db:
+    image: db:\${DB:-v1}
+    volumes: [data:/data]
+  agent:
+    image: agent:v1
+    deploy: { mode: global }
+  report:
+    image: report:v1
+    x-davit: { schedule: "* * * * *" }
+volumes: { data: {} }
+`;
+
+async function project(compose = COMPOSE) {
+  const serving = await serve();
+  const { backend, client } = serving;
+  backend.model.node("n1");
+  backend.model.node("n2");
+  const root = mkdtempSync(join(tmpdir(), "davit-project-"));
+  onTestFinished(() => rmSync(root, { recursive: true }));
+  const cwd = join(root, "shop");
+  mkdirSync(join(cwd, "src"), { recursive: true });
+  writeFileSync(join(cwd, "compose.yaml"), compose);
+  /** Runs a command line while the cluster works. */
+  const davit = async (line: string, options: HarnessOptions = {}) => {
+    const cli = new Harness({ client, cwd, ...options });
+    let code: number | undefined;
+    void cli.run(...line.split(" ")).then((result) => (code = result));
+    await until(() => (backend.run(500), code !== undefined), Infinity);
+    return { code, stdout: cli.stdout, stderr: cli.stderr, asked: cli.asked };
+  };
+  const running = async (): Promise<Record<string, number>> =>
+    Object.fromEntries((await client("GET /v1/services")).map(({ name, running: count }) => [name, count]));
+  const versions = async (): Promise<Record<string, number>> =>
+    Object.fromEntries((await client("GET /v1/services")).map(({ name, version }) => [name, version]));
+  expect(await davit("deploy")).toMatchObject({ code: 0 });
+  return { ...serving, root, cwd, davit, running, versions };
+}
+
+describe("finding the stack", () => {
+  test("the stack comes from the folder, a parent folder, a flag or a variable", async () => {
+    const { davit, root, cwd } = await project();
+    const cases: [string, HarnessOptions][] = [
+      ["ps web", {}],
+      ["ps web", { cwd: join(cwd, "src") }],
+      ["ps -p shop web", { cwd: root }],
+      ["-p shop ps web", { cwd: root }],
+      ["-f shop/compose.yaml ps web", { cwd: root }],
+      ["--project-directory=shop ps web", { cwd: root }],
+      ["ps web", { cwd: root, env: { COMPOSE_PROJECT_NAME: "shop" } }],
+      ["ps web", { cwd: root, env: { COMPOSE_FILE: "shop/compose.yaml" } }],
+      ["ps shop_web", { cwd: root }],
+    ];
+    for (const [line, options] of cases)
+      expect([line, (await davit(line, options)).stdout.match(/shop_\w+/g)]).toEqual([line, Array(3).fill("shop_web")]);
+    expect((await davit("deploy --dry-run", { cwd: join(cwd, "src") })).stdout).toContain("shop: nothing to change");
+  });
+
+  test("ps lists the cluster without arguments, and one stack with its name", async () => {
+    const { davit } = await project("services: { web: { image: web:v1 } }");
+    await davit("--project-name blog deploy");
+    expect((await davit("ps")).stdout.match(/\w+_web/g)).toEqual(["blog_web", "shop_web"]);
+    expect((await davit("ps blog")).stdout.match(/\w+_web/g)).toEqual(["blog_web"]);
+  });
+
+  test("unknown names change nothing and say what exists", async () => {
+    const { davit, root, running } = await project();
+    expect(await davit("stop db wbe")).toMatchObject({
+      code: 3,
+      stderr: expect.stringContaining("its services are agent, db"),
+    });
+    expect(await davit("stop", { cwd: root })).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining("--project-name"),
+    });
+    expect((await davit("stop -p blog shop_web")).stderr).toContain("stack blog is not deployed");
+    expect(await running()).toMatchObject({ shop_db: 1, shop_web: 3 });
+  });
+
+  test("an error in the file matters only if it hides the stack's name", async () => {
+    const { davit, cwd } = await project();
+    writeFileSync(join(cwd, "compose.yaml"), "services: { web: { imgae: '${MISSING:?}' } }");
+    expect((await davit("ps web")).code).toBe(0);
+    writeFileSync(join(cwd, "compose.yaml"), "name: ${MISSING:?}\nservices: {}");
+    expect(await davit("down")).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining("cannot read the stack's name"),
+    });
+  });
+
+  test("flags that only Docker Compose has are refused by name, with an alternative", async () => {
+    const { davit } = await project();
+    expect((await davit("stop -t 5")).stderr).toContain(
+      "davit stop does not support -t\n  hint: set stop_grace_period",
+    );
+    expect((await davit("deploy --scale=web=2")).stderr).toContain("does not support --scale");
+    expect(() => readUpOptions(["-d", "--build"], {})).toThrow(
+      expect.objectContaining({ hint: "to start a Compose file, run davit deploy -d --build" }),
+    );
+  });
+});
+
+describe("davit stop and start", () => {
+  test("start brings back the replicas, global tasks and schedules that stop ended, in dependency order", async () => {
+    const { davit, running, backend, client } = await project();
+    await davit("service scale shop_web=4");
+    const stopped = await davit("stop");
+    expect(stopped).toMatchObject({
+      code: 0,
+      stdout: expect.stringMatching(/^stopping shop_web\n.*stopping shop_db/s),
+    });
+    const runs = (await client("GET /v1/jobs/{ref}", { ref: "shop_report" })).runs.length;
+    backend.run(180_000);
+    expect(await running()).toEqual({ shop_agent: 0, shop_db: 0, shop_report: 0, shop_web: 0 });
+    expect((await client("GET /v1/jobs/{ref}", { ref: "shop_report" })).runs).toHaveLength(runs);
+    expect((await client("GET /v1/services")).filter(({ problem }) => problem !== undefined)).toEqual([]);
+    expect((await davit("job run shop_report")).stderr).toContain("it is stopped");
+    expect((await davit("ps -a web")).stdout.match(/shop_web/g)).toHaveLength(4);
+    expect(await davit("start")).toMatchObject({
+      code: 0,
+      stdout: expect.stringMatching(/shop_db.*starting shop_web\n$/s),
+    });
+    expect(await running()).toMatchObject({ shop_agent: 2, shop_db: 1, shop_web: 4 });
+    backend.run(61_000);
+    expect((await client("GET /v1/jobs/{ref}", { ref: "shop_report" })).runs.length).toBeGreaterThan(runs);
+  });
+
+  test("a connection does not wake a sleeping service that was stopped", async () => {
+    const { davit, backend, running } = await project(
+      "services: { web: { image: web:v1, expose: [80], x-davit: { scale: { min: 0, idle: 1m } } } }",
+    );
+    const { state } = backend.model;
+    for (const service of state.service.values()) state.service.set(service.id, { ...service, asleep: 0 });
+    await davit("stop web");
+    expect(
+      wakeServices(
+        state,
+        [...state.service.values()].map(({ id }) => id),
+        "n1",
+      ).changes,
+    ).toEqual([]);
+    await davit("start web");
+    expect(await running()).toEqual({ shop_web: 1 });
+  });
+
+  test.each(["deploy", "restart web", "service scale shop_web=3"])("%s starts a stopped service", async (line) => {
+    const { davit, running } = await project();
+    await davit("stop web");
+    expect((await davit(line)).code).toBe(0);
+    expect(await running()).toMatchObject({ shop_web: 3 });
+  });
+
+  test("a suspended job stays suspended after stop and start", async () => {
+    const { davit } = await project();
+    for (const line of ["job suspend shop_report", "stop report", "start report"]) await davit(line);
+    expect((await davit("job ls")).stdout).toContain("suspended");
+  });
+
+  test("restart replaces the tasks of all services, and runs no job", async () => {
+    const { davit, client } = await project();
+    const before = (await client("GET /v1/tasks", { service: "shop_db" }))[0]?.id;
+    expect(await davit("restart")).toMatchObject({ code: 0, stderr: expect.stringContaining("shop_report is a job") });
+    expect((await client("GET /v1/tasks", { service: "shop_db" }))[0]?.id).not.toBe(before);
+    expect((await davit("restart web report")).code).toBe(4);
+  });
+});
+
+describe("davit down", () => {
+  test("down asks on a terminal and names the data that it deletes", async () => {
+    const { davit, running } = await project();
+    expect(await davit("down -v", { answers: ["n"] })).toMatchObject({
+      code: 1,
+      asked: ["Remove stack shop (4 services), and delete the data of shop_data? [y/N] "],
+    });
+    expect(await davit("down agent", { answers: ["y"] })).toMatchObject({
+      code: 0,
+      asked: ["Remove shop_agent? [y/N] "],
+    });
+    expect(Object.keys(await running())).toEqual(["shop_db", "shop_report", "shop_web"]);
+  });
+
+  test("down does not ask in a script, and keeps the volumes until -v", async () => {
+    const { davit, client } = await project();
+    expect((await davit("down --remove-orphans")).code).toBe(0);
+    expect(await client("GET /v1/services")).toEqual([]);
+    expect(await client("GET /v1/volumes")).toHaveLength(1);
+    expect((await davit("down -v --detach")).stdout).toContain("- volume shop_data");
+  });
+});
+
+describe("davit deploy SERVICE", () => {
+  test("it changes, removes, starts and restarts no other service", async () => {
+    const { davit, client, cwd } = await project();
+    await davit("stop agent");
+    const others = async () =>
+      (await client("GET /v1/services")).filter(({ name }) => name !== "shop_db").map(({ index }) => index);
+    const before = await others();
+    writeFileSync(join(cwd, "compose.yaml"), COMPOSE.replace(/ {2}report:.*(?=volumes)/s, ""));
+    const result = await davit("deploy --no-deps db", { env: { WEB: "v2", DB: "v2" } });
+    expect(result).toMatchObject({ code: 0, stdout: expect.stringContaining("shop: 1 change\n") });
+    expect(await others()).toEqual(before);
+  });
+
+  test("it warns about a missing dependency, and refuses an unknown service or another service's port", async () => {
+    const { davit, cwd } = await project();
+    await davit("down db");
+    const result = await davit("deploy -d web");
+    expect(result).toMatchObject({ code: 0, stderr: "warning: shop_web depends on shop_db, which is not deployed\n" });
+    expect((await davit("deploy wep")).stderr).toContain("no service 'wep'; did you mean web?");
+    writeFileSync(join(cwd, "compose.yaml"), "services: { api: { image: api:v1, ports: ['8080:80'] } }");
+    expect(await davit("deploy api")).toMatchObject({ code: 4, stderr: expect.stringContaining("shop_web") });
+  });
+});
+
+describe("davit stack rollback", () => {
+  test("it returns the services of the last deployment, once", async () => {
+    const { davit, versions } = await project();
+    expect((await davit("stack rollback")).code).toBe(4);
+    await davit("service update --image agent:v2 shop_agent");
+    await davit("deploy web db", { env: { WEB: "v2", DB: "v2" } });
+    expect((await davit("stack rollback --dry-run shop")).stdout).toContain("version 2 → 1, image db:v2 → db:v1");
+    expect(await versions()).toMatchObject({ shop_db: 2 });
+    expect((await davit("stack rollback")).code).toBe(0);
+    expect(await versions()).toEqual({ shop_agent: 2, shop_db: 1, shop_report: 1, shop_web: 1 });
+    expect((await davit("stack rollback")).stderr).toContain("already rolled back");
+  });
+
+  test("rollout history marks the version that runs, not one that could not start", async () => {
+    const { davit, cwd } = await project("services: { web: { image: web:v1 } }");
+    const deploy = "{ update_config: { order: start-first }, placement: { constraints: [node.labels.zone==none] } }";
+    writeFileSync(join(cwd, "compose.yaml"), `services: { web: { image: web:v2, deploy: ${deploy} } }`);
+    await davit("deploy");
+    expect((await davit("rollout history shop_web")).stdout).toMatch(/\n {2}2 .*\n\* 1 /);
+  });
+});
+
+test("job cancel ends the active run and stops its task", async () => {
+  const { davit, running } = await project(
+    "services: { seed: { image: seed:v1, x-davit: { schedule: '0 0 1 1 *' } } }",
+  );
+  expect((await davit("job cancel shop_seed")).stderr).toContain("it has no active run");
+  await davit("job run --detach shop_seed");
+  expect((await davit("job cancel --run 7 shop_seed")).stderr).toContain("run 7 is not active");
+  expect(await davit("job cancel shop_seed")).toMatchObject({ code: 0, stdout: "cancelling run 1 of shop_seed\n" });
+  expect((await davit("job history shop_seed")).stdout).toMatch(/1 +cancelled .* by request/);
+  expect(await running()).toEqual({ shop_seed: 0 });
+});
+
+test("logs merges the services in the order of time, also after they were stopped", async () => {
+  const { davit, backend, client } = await project("services: { a: { image: a:v1 }, b: { image: b:v1 } }");
+  const line = (second: number) =>
+    ({ stream: "stdout", at: `2026-01-01T00:00:0${second}Z`, text: `line ${second}`, attempt: 1 }) as const;
+  const [first] = await client("GET /v1/tasks");
+  backend.logsOf = (id) => ({ lines: id === first?.id ? [line(1), line(3)] : [line(2)] });
+  await davit("stop");
+  expect((await davit("logs --tail all")).stdout).toMatch(
+    /^shop_a.1@n\d \| line 1\nshop_b.1@n\d \| line 2\nshop_a.1@n\d \| line 3\n$/,
+  );
+  expect((await davit("logs --no-log-prefix --no-color b")).stdout).toBe("line 2\n");
+});
+
+test("an ingress route without a port uses the service's only port", async () => {
+  const { client } = await project();
+  expect((await client("GET /v1/services/{ref}", { ref: "shop_web" })).spec.ingress).toMatchObject([{ port: 80 }]);
+});
+
+test("the commands need a token that may change the stack, and are audited", async () => {
+  const { davit, clientOf, backend } = await project();
+  await davit("deploy", { env: { WEB: "v2" } });
+  const lines = ["stop -d web", "start -d web", "stack rollback -d", "job cancel shop_report", "deploy -d web", "down"];
+  for (const client of [await clientOf("viewer"), await clientOf("deployer", "blog")])
+    for (const line of lines)
+      expect([line, (await davit(line, { client })).stderr]).toEqual([
+        line,
+        expect.stringContaining("permission denied"),
+      ]);
+  const client = await clientOf("deployer", "shop");
+  for (const line of lines.slice(0, 3)) expect((await davit(line, { client })).code).toBe(0);
+  const actions = backend.entries.filter(({ actor }) => actor === "deployer 3").map(({ action }) => action);
+  expect(actions).toEqual(["service.stop", "service.start", "stack.rollback"]);
+});
