@@ -123,6 +123,7 @@ function versionView(
     image: version.spec.template.container.image,
     ...optionalField("by", version.by),
     ...optionalField("reason", version.reason),
+    ...optionalField("source", version.source),
     createdAt: iso(version.createdAtMs),
     ...optionalField(
       "outcome",

@@ -6,6 +6,7 @@ import { unchanged } from "../core/commands/command.ts";
 import { deployPartOfStack, deployStack, removeStack } from "../core/commands/stacks/deploy-stack.ts";
 import { ifStackUnchanged, stackIndex } from "../core/commands/if-match.ts";
 import { rollbackStack } from "../core/commands/stacks/rollback-stack.ts";
+import { type Lifetime, previewExpiries, withLifetime } from "../core/commands/stacks/previews.ts";
 import { isPresent } from "../core/facts/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { RolloutState } from "../core/model/rollout.ts";
@@ -18,7 +19,7 @@ import { sealSecrets } from "./secrets.ts";
 import { serviceViews } from "./services.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { optionalField } from "./view-helpers.ts";
+import { iso, optionalField } from "./view-helpers.ts";
 
 export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -27,7 +28,8 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
     backend.dryRun((state, { hash }) => unchanged(stackIndex(state, name, hash)))?.index;
 
   return {
-    "GET /v1/stacks": () => stackViews(serviceViews(backend.world(), backend.nowMs())),
+    "GET /v1/stacks": () =>
+      stackViews(serviceViews(backend.world(), backend.nowMs()), previewExpiries(backend.world().state)),
     "GET /v1/stacks/{name}": ({ params: { name } }) => {
       const world = backend.world();
       const services = serviceViews(world, backend.nowMs(), name);
@@ -40,7 +42,7 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
         (task) => ids.has(task.serviceId) && isPresent(world.state, task),
       );
       return {
-        stack: stackView(name, services),
+        stack: stackView(name, services, previewExpiries(world.state).get(name)),
         services,
         tasks: tasks.map((task) => taskView(world, task)).sort(compareTasks),
         index: currentIndexOf(name) ?? 0,
@@ -51,20 +53,29 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       if (body.name !== name)
         throw new DavitError("invalid_input", `cannot deploy ${name}: the specification names stack '${body.name}'`);
       requireStackAccess(deps, actor, "stack.deploy", name);
-      const { secrets = [], ...spec } = body;
-      const deploy = query.partial === true ? deployPartOfStack : deployStack;
-      const command = ifStackUnchanged(name, ifMatch, deploy(spec, sealSecrets(backend, `deploy ${name}`, secrets)));
+      const { secrets = [], source, ...spec } = body;
+      const deploy = (query.partial === true ? deployPartOfStack : deployStack)(
+        spec,
+        sealSecrets(backend, `deploy ${name}`, secrets),
+      );
+      const command = ifStackUnchanged(
+        name,
+        ifMatch,
+        withLifetime(spec, lifetimeOf(query.expiresIn), (state, context) => deploy(state, { ...context, source })),
+      );
       if (query.dryRun === true) {
-        const { index: _indexAfterDeploy, ...planned } = backend.dryRun(command);
+        const { index: _indexAfterDeploy, expiresAtMs, ...planned } = backend.dryRun(command);
         return {
           ...planned,
+          ...expiryField(expiresAtMs),
           ...optionalField("index", currentIndexOf(name)),
           revision: backend.revision(),
           dryRun: true,
         };
       }
       const { result, revision } = await mutate(deps, actor, "stack.deploy", command, name);
-      return { ...result, revision, dryRun: false };
+      const { expiresAtMs, ...deployed } = result;
+      return { ...deployed, ...expiryField(expiresAtMs), revision, dryRun: false };
     },
     "POST /v1/stacks/{name}/rollback": ({ params, query, actor, ifMatch }) =>
       rollBack(deps, actor, params.name, { ifMatch, dryRun: query.dryRun === true }),
@@ -91,13 +102,23 @@ async function rollBack(
   return { stack: name, steps: result.steps, warnings: result.warnings, revision, dryRun };
 }
 
+function expiryField(expiresAtMs: number | undefined): Pick<StackView, "expiresAt"> {
+  return expiresAtMs === undefined ? {} : { expiresAt: iso(expiresAtMs) };
+}
+
+function lifetimeOf(expiresIn: string | undefined): Lifetime {
+  return expiresIn === undefined || expiresIn === "never" ? expiresIn : Number(expiresIn) * 1_000;
+}
+
 /** Returns all stacks that have services, sorted by name. */
-function stackViews(services: readonly ServiceView[]): readonly StackView[] {
+function stackViews(services: readonly ServiceView[], expiries: ReadonlyMap<string, number>): readonly StackView[] {
   const stacks = Map.groupBy(
     services.filter((service) => service.stack !== undefined),
     (service) => service.stack ?? "",
   );
-  return [...stacks].sort(([a], [b]) => (a < b ? -1 : 1)).map(([name, members]) => stackView(name, members));
+  return [...stacks]
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .map(([name, members]) => stackView(name, members, expiries.get(name)));
 }
 
 /** "trial" is the canary or blue-green phase in which new tasks run beside the old tasks. */
@@ -108,7 +129,7 @@ const ROLLOUT_IN_PROGRESS_STATES: ReadonlySet<RolloutState | undefined> = new Se
 ] as const);
 
 /** Aggregates the views of a stack's services. */
-function stackView(name: string, services: readonly ServiceView[]): StackView {
+function stackView(name: string, services: readonly ServiceView[], expiresAtMs: number | undefined): StackView {
   const isConverged = (service: ServiceView): boolean =>
     service.healthy === service.desired && !ROLLOUT_IN_PROGRESS_STATES.has(service.rolloutState);
   /** A paused update counts as waiting, because it needs a user's action. */
@@ -123,5 +144,6 @@ function stackView(name: string, services: readonly ServiceView[]): StackView {
     desired: sum((service) => service.desired),
     healthy: sum((service) => service.healthy),
     state,
+    ...expiryField(expiresAtMs),
   };
 }

@@ -5,6 +5,7 @@ import packageJson from "../../package.json" with { type: "json" };
 import { DavitError } from "../core/model/errors.ts";
 import { toArgumentError } from "./bad-arguments.ts";
 import { CERTIFICATE_COMMANDS } from "./certificate.ts";
+import { CONTEXT_COMMANDS } from "./clusters/commands.ts";
 import type { CliContext, Commands } from "./context.ts";
 import { dashboard } from "./dashboard.ts";
 import { EXIT, exitCodeOf } from "./exit-codes.ts";
@@ -105,6 +106,7 @@ function rootRoutes() {
       image: commandGroup("send images to the cluster, without a registry", IMAGE_COMMANDS),
       registry: commandGroup("manage logins to image registries", REGISTRY_COMMANDS),
       token: commandGroup("manage tokens for remote access", TOKEN_COMMANDS),
+      context: commandGroup("name several clusters, and choose among them", CONTEXT_COMMANDS),
       rebalance,
       export: exportStack,
       backup,
@@ -123,7 +125,7 @@ function rootRoutes() {
         "",
         "davit COMMAND --help shows the arguments and flags of a command. davit --version shows the version.",
         "",
-        "To use a coordinator on another machine, set --host or DAVIT_HOST: ssh://user@host, https://host with a token in DAVIT_TOKEN, or the path of its socket.",
+        "To use a coordinator on another machine, set --host or DAVIT_HOST: ssh://user@host, https://host with a token in DAVIT_TOKEN, or the path of its socket. davit context add saves such an address under a name.",
       ].join("\n"),
     },
   });

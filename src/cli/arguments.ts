@@ -1,30 +1,29 @@
-// Preprocesses the command line before the parser runs: extracts --host, detects --json (for error output), rewrites
-// `help`, and marks where davit's own flags end in `exec` and `run`. Pure.
+// Preprocesses the command line before the parser runs: extracts --host and --context, detects --json (for error
+// output), rewrites `help`, and marks where davit's own flags end in `exec` and `run`. Pure.
 
 import { DavitError } from "../core/model/errors.ts";
+import type { ClusterFlags } from "./clusters/choose-cluster.ts";
 import { moveGlobalFlags, rejectUnsupportedFlags } from "./compose-arguments.ts";
 
-export type PreparedArguments = {
-  /** The value of --host, if given. */
-  readonly host: string | undefined;
+export type PreparedArguments = ClusterFlags & {
   readonly wantsJson: boolean;
   /** The remaining arguments; never empty. */
   readonly args: readonly string[];
 };
 
 const EXEC_FLAGS_WITH_VALUE = new Set(
-  "-u --user -w --workdir -e --env --index --entrypoint -p --project-name -f --file --env-file --project-directory --profile --host".split(
+  "-u --user -w --workdir -e --env --index --entrypoint -p --project-name -f --file --env-file --project-directory --profile --host --context".split(
     " ",
   ),
 );
 
-/** Throws `invalid_input` if --host has no value, or for a flag that only Docker Compose has. */
+/** Throws `invalid_input` if --host or --context has no value, or for a flag that only Docker Compose has. */
 export function prepareArguments(argv: readonly string[]): PreparedArguments {
-  const { host, rest } = extractHost(insertExecSeparator(argv));
+  const { flags, rest } = extractClusterFlags(insertExecSeparator(argv));
   const args = moveGlobalFlags(rest);
   const davitArgs = argsBeforeSeparator(args);
   rejectUnsupportedFlags(davitArgs);
-  return { host, wantsJson: davitArgs.includes("--json"), args: rewriteHelp(args) };
+  return { ...flags, wantsJson: davitArgs.includes("--json"), args: rewriteHelp(args) };
 }
 
 /** `davit` alone shows the help, and `davit help node` is the same as `davit node --help`. */
@@ -40,22 +39,33 @@ function argsBeforeSeparator(argv: readonly string[]): readonly string[] {
 }
 
 /**
- * Removes --host and its value from the arguments. It can be anywhere before `--`, but after `function deploy` it is
- * that command's own flag. Throws `invalid_input` if it has no value.
+ * Removes --host and --context with their values from the arguments. They can be anywhere before `--`, but after
+ * `function deploy`, --host is that command's own flag. Throws `invalid_input` if one has no value.
  */
-export function extractHost(argv: readonly string[]): {
-  readonly host: string | undefined;
+export function extractClusterFlags(argv: readonly string[]): {
+  readonly flags: ClusterFlags;
   readonly rest: readonly string[];
 } {
-  const index = argsBeforeSeparator(argv).findIndex((arg) => arg === "--host" || arg.startsWith("--host="));
-  if (index === -1 || (argv[0] === "function" && argv[1] === "deploy")) return { host: undefined, rest: argv };
-  const isInline = argv[index] !== "--host";
-  const host = isInline ? argv[index]?.slice("--host=".length) : argv[index + 1];
-  if (host === undefined || host === "" || host.startsWith("--"))
-    throw new DavitError("invalid_input", "--host needs a value", {
-      hint: "write --host ssh://user@host, --host https://host, or the path of a socket",
-    });
-  return { host, rest: [...argv.slice(0, index), ...argv.slice(index + (isInline ? 1 : 2))] };
+  const context = extractFlag(argv, "--context", "write --context NAME; davit context ls lists the names");
+  const hasOwnHostFlag = context.rest[0] === "function" && context.rest[1] === "deploy";
+  const host = hasOwnHostFlag
+    ? { value: undefined, rest: context.rest }
+    : extractFlag(context.rest, "--host", "write --host ssh://user@host, --host https://host, or the path of a socket");
+  return { flags: { host: host.value, contextName: context.value }, rest: host.rest };
+}
+
+function extractFlag(
+  argv: readonly string[],
+  flag: string,
+  hint: string,
+): { readonly value: string | undefined; readonly rest: readonly string[] } {
+  const index = argsBeforeSeparator(argv).findIndex((arg) => arg === flag || arg.startsWith(`${flag}=`));
+  if (index === -1) return { value: undefined, rest: argv };
+  const isInline = argv[index] !== flag;
+  const value = isInline ? argv[index]?.slice(flag.length + 1) : argv[index + 1];
+  if (value === undefined || value === "" || value.startsWith("--"))
+    throw new DavitError("invalid_input", `${flag} needs a value`, { hint });
+  return { value, rest: [...argv.slice(0, index), ...argv.slice(index + (isInline ? 1 : 2))] };
 }
 
 /**

@@ -81,6 +81,8 @@ export type ComposeResult = {
   readonly merged: MapNode;
   readonly builds: readonly BuildSpec[];
   readonly secrets: readonly SecretSource[];
+  /** The absolute project directory. */
+  readonly directory: string;
 };
 
 /** Asks the coordinator which local directories have already been converted to volumes. */
@@ -100,8 +102,9 @@ export async function readCompose(
     import("../compose/diagnostics.ts"),
   ]);
   for (const warning of renderWarnings(loadResult.warnings)) printInfo(context, `warning: ${warning}`);
-  const { stack, merged, builds, secrets = [], problems } = loadResult;
-  if (stack !== undefined && merged !== undefined && builds !== undefined) return { stack, merged, builds, secrets };
+  const { stack, merged, builds, secrets = [], problems, directory } = loadResult;
+  if (stack !== undefined && merged !== undefined && builds !== undefined)
+    return { stack, merged, builds, secrets, directory };
   const files = flags.file ?? [];
   throw new DavitError(
     "invalid_input",
@@ -118,7 +121,7 @@ export async function loadCompose(
   context: CliContext,
   flags: ComposeFlags,
   findVolumes?: FindVolumes,
-): Promise<LoadResult> {
+): Promise<LoadResult & { readonly directory: string }> {
   if (flags.name !== undefined && flags.name !== "" && !isStackName(flags.name))
     throw new DavitError("invalid_input", `'${flags.name}' of --name is not a valid stack name`, {
       hint: `${STACK_NAME_RULE}, such as my-shop`,
@@ -133,26 +136,29 @@ export async function loadCompose(
   const { input, warnings } = source;
   const bundles = new Map<string, BundleResult>();
   let loadResult = await loadWithBundles(context, input, bundles);
+  if (loadResult.contextName !== undefined) context.cluster.requireContext(loadResult.contextName);
   // The size of a directory matters only when a volume is created from it, so a problem with a directory is ignored if
   // its volume already exists.
   if (findVolumes !== undefined && loadResult.problems.some(({ folder }) => folder !== undefined))
     loadResult = await loadWithBundles(context, { ...input, hasVolume: await findVolumes() }, bundles);
-  return { ...loadResult, warnings: [...warnings, ...loadResult.warnings] };
+  return { ...loadResult, directory: input.directory, warnings: [...warnings, ...loadResult.warnings] };
 }
 
 /**
- * Returns the stack's name without loading the whole file. Returns undefined if there is neither a Compose file nor
- * COMPOSE_PROJECT_NAME. Throws `invalid_input` if the name cannot be read.
+ * Returns the stack's name and applies the file's context, without loading the whole file. Returns undefined if there
+ * is neither a Compose file nor COMPOSE_PROJECT_NAME. Throws `invalid_input` if the name cannot be read.
  */
 export async function findStackName(context: CliContext, flags: ComposeFlags): Promise<string | undefined> {
   const source = await readInput(context, flags);
-  if (source === undefined) return context.env["COMPOSE_PROJECT_NAME"] || undefined;
+  if (source === undefined) return flags.name ?? (context.env["COMPOSE_PROJECT_NAME"] || undefined);
   const { loadStackName } = await import("../compose/load.ts");
-  const { name, problems } = loadStackName(source.input);
-  if (problems.length === 0) return name;
-  throw new DavitError("invalid_input", "cannot read the stack's name from the Compose file", {
-    details: problems.map(toErrorDetail),
-    hint: "correct the file, or name the stack with --project-name",
+  const { name, contextName, problems } = loadStackName(source.input);
+  if (contextName !== undefined) context.cluster.requireContext(contextName);
+  const blocking = problems.filter(({ path }) => flags.name === undefined || path === "x-davit.context");
+  if (blocking.length === 0) return flags.name ?? name;
+  throw new DavitError("invalid_input", "cannot read the stack's name and context from the Compose file", {
+    details: blocking.map(toErrorDetail),
+    hint: "correct the file, or run the command in another folder and name the stack with --project-name",
   });
 }
 

@@ -1,5 +1,5 @@
-// Finds the coordinator's address (from --host, DAVIT_HOST or the default socket) and creates a client for it. An
-// address is a socket path, ssh://… or http(s)://….
+// Parses the address of a coordinator and creates a client for it. An address is a socket path,
+// ssh://… or http(s)://….
 
 import { accessSync, constants, existsSync } from "node:fs";
 import { homedir } from "node:os";
@@ -11,9 +11,8 @@ import type { DavitClient } from "../client/types.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { INSTALLED_DATA_DIR } from "../ssh/paths.ts";
 import { scriptArgv } from "../ssh/script.ts";
+import type { Environment } from "./clusters/saved-contexts.ts";
 import findSocketScript from "./find-socket.sh" with { type: "text" };
-
-type Environment = Readonly<Record<string, string | undefined>>;
 
 export type CoordinatorAddress =
   | { readonly kind: "socket"; readonly path: string }
@@ -51,19 +50,27 @@ function defaultSocketPath(env: Environment): string {
   return !existsSync(userSocket) && existsSync(dirname(INSTALLED_SOCKET)) ? INSTALLED_SOCKET : userSocket;
 }
 
-/** Creates a client, which connects on its first request. */
-export async function connectTo(address: CoordinatorAddress, env: Environment): Promise<DavitClient> {
+/** Creates a client, which connects on its first request. `savedToken` is used instead of DAVIT_TOKEN. */
+export async function connectTo(
+  address: CoordinatorAddress,
+  env: Environment,
+  savedToken?: string,
+): Promise<DavitClient> {
   const { createClient } = await import("../client/client.ts");
-  return createClient(await targetOf(address, env), { userAgent: `davit/${packageJson.version}` });
+  return createClient(await targetOf(address, env, savedToken), { userAgent: `davit/${packageJson.version}` });
 }
 
-async function targetOf(address: CoordinatorAddress, env: Environment): Promise<ClientTarget> {
+async function targetOf(
+  address: CoordinatorAddress,
+  env: Environment,
+  savedToken: string | undefined,
+): Promise<ClientTarget> {
   switch (address.kind) {
     case "socket":
       if (isAccessDenied(address.path)) throw accessDeniedError(address.path);
       return { kind: "socket", socketPath: address.path };
     case "url": {
-      const token = env["DAVIT_TOKEN"];
+      const token = savedToken ?? env["DAVIT_TOKEN"];
       if (token === undefined || token === "")
         throw new DavitError("unauthenticated", `cannot connect to ${address.url}: DAVIT_TOKEN is not set`, {
           hint: "set DAVIT_TOKEN to a token. An admin creates one with davit token create",

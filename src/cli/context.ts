@@ -4,6 +4,8 @@
 import type { Command, CommandContext } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
 import type { NextRunTime } from "../core/model/job.ts";
+import { describeCluster, isOneOfSeveral } from "./clusters/choose-cluster.ts";
+import type { ClusterSelection } from "./clusters/cluster-selection.ts";
 import { toSafeJson } from "./render/sanitize.ts";
 import type { DavitClient } from "../client/types.ts";
 import type { Restorer } from "../ports/restorer.ts";
@@ -52,10 +54,12 @@ export interface CliContext extends CommandContext {
   readonly calendar: () => Promise<NextRunTime>;
   /** Calls `run` once after the delay. Returns a function that cancels the timer. */
   readonly setTimer: (delayMs: number, run: () => void) => () => void;
+  /** The cluster that the command acts on. */
+  readonly cluster: ClusterSelection;
   /** Returns the client for the coordinator, created on first use. */
   readonly client: () => Promise<DavitClient>;
   /** True if the coordinator runs on this machine, so that it can use this user's ssh-agent. */
-  readonly isLocal: boolean;
+  readonly isLocal: () => boolean;
   /**
    * Returns a way to run commands as root on the coordinator's machine, or undefined if only its HTTP API is reachable.
    */
@@ -85,6 +89,12 @@ export function printResult(context: CliContext, text: string): void {
 /** Writes a line to standard error, for everything that is not the command's result. */
 export function printInfo(context: CliContext, text: string): void {
   context.process.stderr.write(`${text}\n`);
+}
+
+/** Names the cluster before a plan, unless it is the coordinator on this machine. */
+export function printCluster(context: CliContext): void {
+  const cluster = context.cluster.current;
+  if (isOneOfSeveral(cluster)) printInfo(context, `cluster: ${describeCluster(cluster)}`);
 }
 
 /** Prints a value as JSON, for `--json`. */

@@ -47,7 +47,7 @@ export async function runRestore(
 
 function createRunOptions({ restorer, helpOfUp }: CoordinatorDependencies, output: Output): RunOptions {
   return {
-    contextFor: (host) => createProcessContext(host, { calendar: loadCalendar, restorer }, output.write),
+    contextFor: (flags) => createProcessContext(flags, { calendar: loadCalendar, restorer }, output.write),
     writeError: (text) => void process.stderr.write(text),
     withStack: process.env["DAVIT_DEBUG"] === "1",
     helpOfUp,

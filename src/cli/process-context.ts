@@ -3,7 +3,9 @@
 import { createInterface } from "node:readline";
 import { Writable } from "node:stream";
 import type { DavitClient } from "../client/types.ts";
-import { connectTo, parseHost } from "./connect.ts";
+import type { ClusterFlags } from "./clusters/choose-cluster.ts";
+import { ClusterSelection } from "./clusters/cluster-selection.ts";
+import { connectTo, type CoordinatorAddress, parseHost } from "./connect.ts";
 import type { CliContext, StreamName, Terminal } from "./context.ts";
 
 /** The size to assume if a terminal does not report one. */
@@ -12,13 +14,13 @@ const DEFAULT_TERMINAL_SIZE = { columns: 120, rows: 40 };
 /** Writes to standard output, and resolves once the data is written. Never rejects. */
 export type WriteOut = (data: string | Uint8Array) => Promise<void>;
 
-/** `host` is the value of --host. Throws `invalid_input` if it or DAVIT_HOST is not an address. */
 export function createProcessContext(
-  host: string | undefined,
+  flags: ClusterFlags,
   { calendar, restorer }: Pick<CliContext, "calendar" | "restorer">,
   writeOut: WriteOut,
 ): CliContext {
-  const address = parseHost(host ?? process.env["DAVIT_HOST"], process.env);
+  const cluster = new ClusterSelection(flags, process.env);
+  const address = (): CoordinatorAddress => parseHost(cluster.current.host, process.env);
   let client: Promise<DavitClient> | undefined;
   const isTerminal = process.stderr.isTTY && process.env["TERM"] !== "dumb";
   return {
@@ -37,11 +39,12 @@ export function createProcessContext(
       const timer = setTimeout(run, delayMs);
       return () => clearTimeout(timer);
     },
-    client: () => (client ??= connectTo(address, process.env)),
-    isLocal: address.kind === "socket",
+    cluster,
+    client: async () => await (client ??= connectTo(address(), process.env, cluster.current.token)),
+    isLocal: () => address().kind === "socket",
     coordinatorHost: async (sudoPassword) => {
       const { openCoordinatorHost } = await import("./upgrade/coordinator-host.ts");
-      return await openCoordinatorHost(address, process.env, sudoPassword);
+      return await openCoordinatorHost(address(), process.env, sudoPassword);
     },
     restorer,
     ask,

@@ -136,16 +136,21 @@ export function renderHistory(versions: readonly VersionHistoryView[], nowMs: nu
   const hasRunningTasks = versions.some(({ running = 0 }) => running > 0);
   const isMarked = ({ running = 0, isCurrent }: VersionHistoryView): boolean =>
     hasRunningTasks ? running > 0 : isCurrent;
+  const hasCommits = versions.some(({ source }) => source !== undefined);
   const rows = versions.map((version) => [
     `${isMarked(version) ? "*" : " "} ${version.version}`,
     `${formatAge(version.createdAt, nowMs)} ago`,
     version.by === "socket" ? "local user" : (version.by ?? ""),
+    ...(hasCommits ? [describeSource(version)] : []),
     version.stable ? "stable" : "",
     outcomeOf(version),
     truncate(describeChanges(version), 60),
     truncate(version.outcome?.message ?? "", 100),
   ]);
-  return renderTable(["VERSION", "CREATED", "BY", "", "RESULT", "CHANGES", "MESSAGE"], rows);
+  return renderTable(
+    ["VERSION", "CREATED", "BY", ...(hasCommits ? ["COMMIT"] : []), "", "RESULT", "CHANGES", "MESSAGE"],
+    rows,
+  );
 }
 
 /** The message of a version that a requested or an automatic rollback has replaced. */
@@ -157,6 +162,11 @@ function outcomeOf({ outcome }: VersionHistoryView): string {
   if (outcome?.state === "rolling_back") return "restoring";
   if (outcome?.state === "superseded" && ROLLBACK_REASON.test(outcome.message)) return "rolled back";
   return outcome?.state.replaceAll("_", " ") ?? "";
+}
+
+function describeSource({ source }: VersionHistoryView): string {
+  if (source === undefined) return "";
+  return `${source.commit.slice(0, 7)}${source.hasLocalChanges ? " (modified)" : ""} ${truncate(source.author, 24)}`;
 }
 
 function describeChanges({ comparedTo, changes, image }: VersionHistoryView): string {

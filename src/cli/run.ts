@@ -4,7 +4,8 @@
 
 import { run } from "@stricli/core";
 import { buildCli } from "./app.ts";
-import { prepareArguments, extractHost } from "./arguments.ts";
+import { prepareArguments, extractClusterFlags } from "./arguments.ts";
+import { type ClusterFlags, isOneOfSeveral } from "./clusters/choose-cluster.ts";
 import { complete } from "./complete.ts";
 import type { CliContext, StreamName } from "./context.ts";
 import { EXIT, exitCodeOfRun } from "./exit-codes.ts";
@@ -12,8 +13,8 @@ import { sanitize, sanitizeKeepingColors } from "./render/sanitize.ts";
 import { renderError, renderErrorAsJson } from "./render/error.ts";
 
 export type RunOptions = {
-  /** Creates the context for a value of --host. Throws `invalid_input` if it is not an address. */
-  readonly contextFor: (host: string | undefined) => CliContext;
+  /** Creates the context for the values of --host and --context. */
+  readonly contextFor: (flags: ClusterFlags) => CliContext;
   /** Prints errors that occur before a context exists. */
   readonly writeError: (text: string) => void;
   /** Print stack traces of errors. */
@@ -27,8 +28,8 @@ export async function runCommandLine(argv: readonly string[], options: RunOption
   const asJson = argv.includes("--json");
   try {
     if (argv[0] === "__complete") return await runCompletion(argv.slice(argv[1] === "--" ? 2 : 1), options);
-    const { host, wantsJson, args } = prepareArguments(argv);
-    const context = withSanitizedOutput(options.contextFor(host));
+    const { wantsJson, args, ...flags } = prepareArguments(argv);
+    const context = withSanitizedOutput(options.contextFor(flags));
     if (args[0] === "up" && args.some((arg) => arg === "--help" || arg === "-h")) {
       context.process.stdout.write(await options.helpOfUp());
       return EXIT.ok;
@@ -49,14 +50,18 @@ function withSanitizedOutput(context: CliContext): CliContext {
   return {
     ...context,
     process: { stdout: sanitizedStream("stdout"), stderr: sanitizedStream("stderr"), exitCode: null },
-    ask: (question, options) => context.ask(sanitize(question), options),
+    ask: (question, options) => {
+      const cluster = context.cluster.used;
+      const prefix = cluster !== undefined && isOneOfSeveral(cluster) ? `[${cluster.name ?? cluster.host}] ` : "";
+      return context.ask(sanitize(prefix + question), options);
+    },
   };
 }
 
 async function runCompletion(typedWords: readonly string[], options: RunOptions): Promise<number> {
   try {
-    const { host, rest } = extractHost(typedWords);
-    await complete(withSanitizedOutput(options.contextFor(host)), rest);
+    const { flags, rest } = extractClusterFlags(typedWords);
+    await complete(withSanitizedOutput(options.contextFor(flags)), rest);
   } catch {
     // Ignore errors: during completion, --host may be incomplete.
   }

@@ -8,7 +8,7 @@ import { paintFor } from "./render/color.ts";
 import { renderControllers, renderProblems } from "./render/status.ts";
 
 const NO_NODES_HINT =
-  "Add one with davit node add. If you expected nodes, this is another coordinator: check DAVIT_HOST, and stop a davit up that runs beside the installed service";
+  "Add one with davit node add. If you expected nodes, this is another coordinator: check DAVIT_HOST and davit context ls, and stop a davit up that runs beside the installed service";
 
 export const status = buildCommand<{ readonly verbose: boolean; readonly json: boolean }, [], CliContext>({
   docs: {

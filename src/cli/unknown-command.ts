@@ -50,7 +50,7 @@ export function unknownCommandError(root: CommandGroup, args: readonly string[],
   const groupPath = args.slice(0, Math.max(0, args.indexOf(input)));
   const helpCommand = ["davit", ...groupPath, "--help"].join(" ");
   if (input.startsWith("-")) {
-    const closest = closestMatch(input, ["--host", "--help", "--version"]);
+    const closest = closestMatch(input, ["--host", "--context", "--help", "--version"]);
     return new DavitError(
       "invalid_input",
       `there is no flag ${input}${closest === undefined ? " before a command" : `; did you mean ${closest}?`}`,

@@ -26,7 +26,7 @@ import { Assembler, type Project, type SourceFile } from "./tree/assemble.ts";
 import type { ReadFile } from "./tree/disk.ts";
 import { reportedProblems, reportedWarnings } from "./diagnostics.ts";
 import { SizeBudget, interpolateText, type Variables, type VariableTrail } from "./tree/interpolate.ts";
-import { type ComposeNode, get, type MapNode, type SourceLocation, type Problem, nonNull } from "./tree/node.ts";
+import { type ComposeNode, get, mapAt, type MapNode, type SourceLocation, type Problem, nonNull } from "./tree/node.ts";
 import { withFunctionDefaults } from "./x-davit/function-defaults.ts";
 import { type FindBundle, withFunctions } from "./x-davit/function.ts";
 
@@ -63,6 +63,8 @@ export type LoadResult = {
   readonly builds?: readonly BuildSpec[];
   /** The sources of the stack's non-external secrets. Absent when there are problems. */
   readonly secrets?: readonly SecretSource[];
+  /** The value of `x-davit.context`: the only cluster that the files may be used with. */
+  readonly contextName?: string;
   /** The merged file with all variables interpolated. Absent when it could not be read at all. */
   readonly merged?: MapNode;
   readonly problems: readonly Problem[];
@@ -95,6 +97,7 @@ export function loadStack(input: LoadInput): LoadResult {
     );
     return toResult(reader, trail, merged, undefined);
   }
+  const contextName = readContextName(reader, merged);
   const activeServices = readActiveServices(reader, input, merged);
   const context = { reader, directory: input.directory, environment: project.variables.values };
   const secrets = new Secrets({ ...context, read: input.read }, merged, name);
@@ -102,12 +105,18 @@ export function loadStack(input: LoadInput): LoadResult {
   const builds = activeServices.flatMap(([key, map]) => readBuild(context, name, key, map) ?? []);
   return {
     ...toResult(reader, trail, merged, stack),
+    ...(contextName === undefined ? {} : { contextName }),
     ...(reader.problems.length > 0 ? {} : { builds, secrets: secrets.usedSources }),
   };
 }
 
-/** Reads only the stack's name, so that errors elsewhere in the files do not matter. The name is valid if no problems are returned. */
-export function loadStackName(input: LoadInput): { readonly name: string; readonly problems: readonly Problem[] } {
+/**
+ * Reads only the stack's name and context, so that errors elsewhere in the files do not matter. They are valid if no
+ * problems are returned.
+ */
+export function loadStackName(
+  input: LoadInput,
+): { readonly name: string } & Pick<LoadResult, "contextName" | "problems"> {
   const reader = new Reader(KNOWN_KEYS);
   const assembler = createAssembler(reader, input, emptyTrail());
   const name = readName(reader, input, assembler);
@@ -119,11 +128,29 @@ export function loadStackName(input: LoadInput): { readonly name: string; readon
     interpolatedName(node, input.variables) === undefined
   )
     reader.problem(node.at, "name", "needs a variable that is not set");
-  return { name, problems: reader.problems };
+  const contextNode = input.files
+    .map((file) => get(mapAt(assembler.parseCached(file), "x-davit"), "context"))
+    .findLast(Boolean);
+  const contextName = contextNode && interpolatedName(contextNode, input.variables);
+  if (contextNode !== undefined && !contextName) reportEmptyContext(reader, contextNode);
+  return { name, ...(contextName && { contextName }), problems: reader.problems };
 }
 
 function emptyTrail(): VariableTrail {
   return { unsetVariables: new Map(), interpolationErrors: new Set(), unicodeSpaces: new Map() };
+}
+
+function readContextName(reader: Reader, merged: MapNode): string | undefined {
+  const node = get(reader.section(get(merged, "x-davit"), "x-davit", "x-davit"), "context");
+  if (node === undefined) return undefined;
+  if (node.kind === "scalar" && (nonNull(node) === undefined || node.text === ""))
+    return reportEmptyContext(reader, node);
+  return reader.text(node, "x-davit.context");
+}
+
+/** An empty name is a problem, because it would turn the protection off when a variable is not set. */
+function reportEmptyContext(reader: Reader, { at }: ComposeNode): undefined {
+  return reader.problem(at, "x-davit.context", "is empty: write the name of a context, or remove the key");
 }
 
 function readStack(
@@ -136,7 +163,6 @@ function readStack(
   secrets: Secrets,
 ): StackSpec {
   reader.checkKeys(merged, "", "");
-  reader.section(get(merged, "x-davit"), "x-davit", "x-davit");
   const environment = project.variables.values;
   const { read, hash, directory, hasVolume } = input;
   const volumes = readVolumes({ reader, nextRunTime: input.nextRunTime }, merged, name);

@@ -3,6 +3,7 @@
 import { z } from "@hono/zod-openapi";
 import { optional, text, timestamp, integer } from "./response-fields.ts";
 import { endpoint } from "./endpoint.ts";
+import { versionSourceSchema } from "./service-spec.ts";
 import { serviceSchema } from "./services.ts";
 import { ROLLOUT_STATES } from "./constants.ts";
 import type { Infer } from "./infer.ts";
@@ -50,6 +51,7 @@ const versionSchema = z.object({
   image: text,
   by: optional(text),
   reason: optional(text),
+  source: optional(versionSourceSchema),
   createdAt: timestamp,
   outcome: optional(z.object({ state: rolloutStateSchema, message: text, at: timestamp })),
   /** The previous stored version. `changes` lists the differences from it. */

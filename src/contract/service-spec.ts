@@ -365,6 +365,17 @@ const networkSpecSchema = z.strictObject({
 export type NetworkSpec = Infer<typeof networkSpecSchema>;
 
 /** A stack as the Compose loader produces it and the API accepts it. */
+export const versionSourceSchema = z
+  .strictObject({
+    commit: z.string().regex(/^(?:[0-9a-f]{40}|[0-9a-f]{64})$/),
+    author: z.string().max(200),
+    /** True if files that Git tracks differed from the commit. */
+    hasLocalChanges: z.boolean(),
+  })
+  .openapi("VersionSource");
+/** The Git commit that a deployment comes from. */
+export type VersionSource = Infer<typeof versionSourceSchema>;
+
 export const stackSpecSchema = z
   .strictObject({
     name: text,
@@ -375,6 +386,8 @@ export const stackSpecSchema = z
     configs: optional(z.array(configFileSchema).max(MAX_ITEMS)),
     /** The values of the stack's own secrets. Secrets that are not listed here must already exist. */
     secrets: optional(z.array(secretInputSchema).max(MAX_ITEMS)),
+    /** Recorded in the versions that the deployment creates. It never causes a new version. */
+    source: optional(versionSourceSchema),
   })
   .openapi("StackSpec");
 export type StackSpec = Infer<typeof stackSpecSchema>;

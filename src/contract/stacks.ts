@@ -1,7 +1,7 @@
 // Defines the API schemas and endpoints for listing, deploying and removing stacks.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, integer } from "./response-fields.ts";
+import { optional, text, integer, timestamp } from "./response-fields.ts";
 import { endpoint, booleanParam } from "./endpoint.ts";
 import { stackSpecSchema } from "./service-spec.ts";
 import { serviceSchema } from "./services.ts";
@@ -15,6 +15,8 @@ const stackSchema = z
     desired: integer,
     healthy: integer,
     state: z.enum(["healthy", "converging", "waiting"]),
+    /** Set for a preview: when it is removed, with its own volumes. */
+    expiresAt: optional(timestamp),
   })
   .openapi("Stack");
 export type StackView = Infer<typeof stackSchema>;
@@ -43,6 +45,8 @@ const deploySchema = z
     warnings: z.array(text),
     /** The stack's index, for If-Match. Absent if the stack does not exist. A dry run returns the current index. */
     index: optional(integer),
+    /** Set for a preview: when it is removed, with its own volumes. */
+    expiresAt: optional(timestamp),
   })
   .openapi("Deploy");
 export type DeployView = Infer<typeof deploySchema>;
@@ -74,6 +78,14 @@ export const deployStack = endpoint("PUT /v1/stacks/{name}", {
   query: z.strictObject({
     partial: booleanParam("deploy only the services in the body, and remove nothing"),
     dryRun: booleanParam("only show the plan"),
+    expiresIn: z
+      .string()
+      .regex(/^(?:[1-9]\d{0,8}|never)$/, "write a number of seconds, or never")
+      .optional()
+      .openapi({
+        description:
+          "makes a new stack a preview, which is removed with its own volumes after this many seconds. For an existing preview it sets a new time; `never` keeps the stack",
+      }),
   }),
   body: stackSpecSchema,
   answer: deploySchema,

@@ -14,12 +14,14 @@ import type { Hasher } from "../ports/hasher.ts";
 import type { Log } from "../ports/log.ts";
 import type { AgentDialer } from "../ports/node-session.ts";
 import type { Random } from "../ports/random.ts";
+import { commandContextFactory } from "./backend.ts";
 import type { CommitQueue } from "./commit-queue.ts";
 import type { Controller, ControllerContext } from "./controllers/controller.ts";
 import { RoutesDocuments } from "./documents/routes-documents.ts";
 import { secretOf } from "./documents/secret-values.ts";
 import { configOf, AssignmentDocuments } from "./documents/assignment-documents.ts";
 import type { Trust } from "./keys/trust.ts";
+import { PreviewController } from "./scheduler/preview-controller.ts";
 import { SchedulerController } from "./scheduler/scheduler-controller.ts";
 import { FunctionRuntimeController } from "./scheduler/function-runtime-controller.ts";
 import { ScaleToZeroController } from "./scheduler/scale-to-zero-controller.ts";
@@ -125,6 +127,7 @@ export class Coordinator {
       this.#scaleToZero,
       new RebalanceController(context),
       new FunctionRuntimeController(context),
+      new PreviewController(context, commandContextFactory({ ...input, hasDnsHook: false })),
     ];
     queue.onCommit((changes) => {
       this.#scheduler.trackChanges(changes);

@@ -1,6 +1,8 @@
 // Runs CLI commands in this process, with a client for a test API server, captured output and a fake clock. Short
 // delays elapse immediately; longer ones elapse when the test advances the clock.
 
+import type { Cluster, ClusterFlags } from "../../src/cli/clusters/choose-cluster.ts";
+import { ClusterSelection } from "../../src/cli/clusters/cluster-selection.ts";
 import type { DavitClient } from "../../src/client/types.ts";
 import type { CliContext, StreamName, Terminal } from "../../src/cli/context.ts";
 import type { CoordinatorHost } from "../../src/cli/upgrade/coordinator-host.ts";
@@ -40,6 +42,8 @@ export class Harness {
   onKeysEnd: (() => void) | undefined;
   onResized: (() => void) | undefined;
   nowMs: number;
+  /** The cluster that the last command connected to. */
+  cluster: Cluster | undefined;
   readonly #options: HarnessOptions;
   readonly #answers: (string | undefined)[];
   readonly #timers = new Map<() => void, number>();
@@ -54,7 +58,7 @@ export class Harness {
   /** Runs a command to completion and returns its exit code. */
   async run(...argv: string[]): Promise<number> {
     return await runCommandLine(argv, {
-      contextFor: () => this.context(),
+      contextFor: (flags) => this.context(flags),
       writeError: (text) => this.#write("stderr", text),
       withStack: false,
       helpOfUp: async () => UP_HELP,
@@ -80,9 +84,11 @@ export class Harness {
     }
   }
 
-  context(): CliContext {
+  context(flags: ClusterFlags = {}): CliContext {
     const { client, isTerminal = false, hasColor = false, answers, stdin = "", env = {}, cwd = "/" } = this.#options;
+    const cluster = new ClusterSelection(flags, env);
     return {
+      cluster,
       process: {
         stdout: { write: (text) => this.#write("stdout", text) },
         stderr: { write: (text) => this.#write("stderr", text) },
@@ -99,9 +105,10 @@ export class Harness {
       setTimer: (delayMs, run) => this.#after(delayMs, run),
       client: async () => {
         if (client === undefined) throw new Error("this command needs no coordinator");
+        this.cluster = cluster.current;
         return client;
       },
-      isLocal: true,
+      isLocal: () => true,
       coordinatorHost: async () => this.#options.coordinatorHost,
       restorer: async () => {
         if (this.#options.restorer === undefined) throw new Error("this command restores nothing");

@@ -27,7 +27,7 @@ const REFERENCE = join(import.meta.dirname, "../../docs/cli.md");
 const HEAD = `# The command line
 
 Every command uses the coordinator's HTTP API. \`davit --help\`, \`davit node --help\` and \`davit node add --help\` print the same texts as this
-page, and the flags that all commands have: \`--host\` and \`--help\`. \`davit completion bash\` (or \`zsh\`, \`fish\`) prints a completion script
+page, and the flags that all commands have: \`--host\`, \`--context\` and \`--help\`. \`davit completion bash\` (or \`zsh\`, \`fish\`) prints a completion script
 for your shell.
 
 ## Which coordinator
@@ -40,6 +40,26 @@ Set \`DAVIT_HOST\`, or \`--host ADDRESS\` anywhere in a command:
 | \`/path/davit.sock\` | a Unix socket; needs no token |
 | \`ssh://[user@]host[:port]\` | over SSH, with the keys, jump hosts and known hosts in \`~/.ssh\`; the path of the socket may follow |
 | \`http://…\`, \`https://…\` | the HTTP API; needs a token in \`DAVIT_TOKEN\` (\`davit token create\`) |
+
+## Several clusters
+
+A context is a name for such an address:
+
+    davit context add staging ssh://root@staging.example.com
+    davit context add production ssh://root@example.com
+    davit context use staging
+    davit --context production status
+
+The first of these chooses the cluster: \`--host\` or \`--context\`; \`DAVIT_HOST\` or \`DAVIT_CONTEXT\`; the Compose file; \`davit context use\`. Plans and questions
+name the cluster. If a context chose it, \`davit stack rm\` asks on a terminal.
+
+A Compose file can name its context. Commands that read the file, such as \`deploy\`, \`logs\` and \`down\`, then use that cluster, and refuse if a flag or
+variable chooses another:
+
+    x-davit:
+      context: staging
+
+Contexts are stored in \`~/.config/davit/contexts.json\`, which only you can read. A context's saved token is used instead of \`DAVIT_TOKEN\`.
 
 ## Output
 

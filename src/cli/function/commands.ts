@@ -1,7 +1,7 @@
 // Defines the `davit function` commands: deploy, dev, ls, logs and rm. A function is a TypeScript file that runs as a
 // service, so `davit service` and `davit rollout` cover everything else.
 
-import { resolve } from "node:path";
+import { dirname, resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
 import { FUNCTION_PORT, isFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
@@ -41,7 +41,7 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
     const name = resolveFunctionName(path, flags.name);
     const loadResult = await loadFunction(this, { name, path, flags });
     await checkSafeToDeploy(this, name, flags);
-    await deployStack(this, loadResult, flags);
+    await deployStack(this, { ...loadResult, directory: dirname(path) }, flags);
     if (!flags.dryRun && !flags.json && !this.process.exitCode) await printAddresses(this, name, flags);
   },
 });

@@ -197,7 +197,7 @@ function buildJoinRequest(job: JoinJob, resolved: Omit<ResolvedTarget, "lockedKe
     ...access,
     labels,
     acceptNewHostKey: flags.acceptHostKey,
-    ...(agentSocket === undefined || !context.isLocal ? {} : { agentSocket }),
+    ...(agentSocket === undefined || !context.isLocal() ? {} : { agentSocket }),
     ...(flags.name === undefined ? {} : { name: flags.name }),
     ...(meshEndpoint === undefined ? {} : { meshEndpoint }),
     ...(sudoPassword === undefined ? {} : { sudoPassword }),

@@ -4,10 +4,9 @@ import { buildCommand } from "@stricli/core";
 import type { ServiceView } from "../../contract/services.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { isJobMode } from "../../core/model/service-spec.ts";
-import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
-import { EXIT } from "../exit-codes.ts";
+import { type CliContext, printInfo, printResult } from "../context.ts";
 import { isDetached } from "../poll.ts";
-import { removeStack, STACK_RM_FLAGS, type StackRmFlags } from "../stack/commands.ts";
+import { confirmRemoval, removeStack, STACK_RM_FLAGS, type StackRmFlags } from "../stack/commands.ts";
 import { acceptVersion, expectVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 import {
   findServices,
@@ -34,8 +33,8 @@ export const stop = buildCommand<Flags, string[], CliContext>({
   },
   parameters: PARAMETERS,
   async func(flags, ...names) {
-    const client = await this.client();
     const groups = await inDependencyOrder(this, await findServices(this, flags, names));
+    const client = await this.client();
     await changeInGroups(this, groups.toReversed(), flags, async ({ id, name, stopped }) => {
       const service = await client("POST /v1/services/{ref}/stop", { ref: id });
       printResult(this, stopped === true ? `${name} is already stopped` : `stopping ${name}`);
@@ -48,8 +47,8 @@ export const start = buildCommand<Flags, string[], CliContext>({
   docs: { brief: "start stopped or sleeping services of this folder's stack" },
   parameters: PARAMETERS,
   async func(flags, ...names) {
-    const client = await this.client();
     const groups = await inDependencyOrder(this, await findServices(this, flags, names));
+    const client = await this.client();
     await changeInGroups(this, groups, flags, async (before) => {
       const service = await client("POST /v1/services/{ref}/start", { ref: before.id });
       printResult(this, describeStart(before));
@@ -73,8 +72,8 @@ export const restart = buildCommand<Flags, string[], CliContext>({
   },
   parameters: PARAMETERS,
   async func(flags, ...names) {
-    const client = await this.client();
     const found = await findServices(this, flags, names);
+    const client = await this.client();
     const jobs = found.filter(({ mode }) => isJobMode(mode));
     const [firstJob] = jobs;
     if (firstJob !== undefined && names.length > 0)
@@ -139,7 +138,7 @@ async function changeInGroups(
   }
 }
 
-type DownFlags = ProjectFlags & StackRmFlags & { readonly yes: boolean; readonly removeOrphans: boolean };
+type DownFlags = ProjectFlags & StackRmFlags & { readonly removeOrphans: boolean };
 
 export const down = buildCommand<DownFlags, string[], CliContext>({
   docs: {
@@ -156,7 +155,6 @@ export const down = buildCommand<DownFlags, string[], CliContext>({
     flags: {
       ...PROJECT_FLAGS,
       ...STACK_RM_FLAGS,
-      yes: { kind: "boolean", brief: "do not ask for confirmation", default: false },
       removeOrphans: { kind: "boolean", brief: "no effect: all services of the stack are removed", default: false },
     },
   },
@@ -182,20 +180,12 @@ async function removeServices(context: CliContext, flags: DownFlags, names: read
     throw new DavitError("invalid_input", "--volumes and --remove-orphans apply only to a whole stack", {
       hint: "leave out the flag. davit volume rm removes a single volume",
     });
-  const client = await context.client();
   const services = await findServices(context, flags, names);
+  const client = await context.client();
   if (!(await confirmRemoval(context, flags, `Remove ${services.map(({ name }) => name).join(", ")}?`))) return;
   for (const { id, name } of services) {
     await client("DELETE /v1/services/{ref}", { ref: id });
     printResult(context, `removing ${name}`);
   }
   await waitUnlessDetached(context, services, { ...flags, waitMonitor: false });
-}
-
-/** Asks only on a terminal, so that scripts written for Docker Compose work. */
-async function confirmRemoval(context: CliContext, { yes }: DownFlags, question: string): Promise<boolean> {
-  if (yes || !context.canPrompt || (await askYesNo(context, question))) return true;
-  printInfo(context, "nothing was removed");
-  context.process.exitCode = EXIT.failed;
-  return false;
 }

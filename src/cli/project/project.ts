@@ -47,7 +47,7 @@ export async function findProject(
   context: CliContext,
   { projectName, ...flags }: ProjectFlags,
 ): Promise<string | undefined> {
-  return projectName ?? (await findStackName(context, flags));
+  return await findStackName(context, { ...flags, ...(projectName !== undefined && { name: projectName }) });
 }
 
 /** Like `findProject`, but throws `invalid_input` if there is none. */

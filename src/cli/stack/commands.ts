@@ -5,8 +5,17 @@ import type { DeployView } from "../../contract/stacks.ts";
 import type { MapNode } from "../../compose/tree/node.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
-import { COMPOSE_FLAGS, type ComposeFlags, loadCompose, readCompose } from "../compose-files.ts";
-import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
+import { COMPOSE_FLAGS, type ComposeFlags, type ComposeResult, loadCompose, readCompose } from "../compose-files.ts";
+import {
+  askYesNo,
+  type CliContext,
+  type Commands,
+  JSON_FLAG,
+  printCluster,
+  printInfo,
+  printResult,
+  printJson,
+} from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { requireFunctionSupport } from "../function/find.ts";
 import {
@@ -25,11 +34,18 @@ import { acceptVersion, expectVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDet
 import { checkDeployArguments, COMPOSE_UP_FLAGS, type ComposeUpFlags, withOnlyServices } from "./deploy-arguments.ts";
 import { withSourceLocations } from "./error-locations.ts";
 import { buildImages } from "./build.ts";
+import { readGitSource } from "./git-source.ts";
 import { withoutUnsupportedFields } from "./older-coordinator.ts";
+import { describeExpiry, EXPIRES_FLAG, lifetimeQuery } from "./preview.ts";
 import { readSecrets } from "./secrets.ts";
 
 type DeployFlags = ComposeFlags &
-  WaitFlags & { readonly build: boolean; readonly dryRun: boolean; readonly json: boolean } & ComposeUpFlags;
+  WaitFlags & {
+    readonly build: boolean;
+    readonly dryRun: boolean;
+    readonly json: boolean;
+    readonly expires?: string;
+  } & ComposeUpFlags;
 
 /** davit deploy: reads Compose files, shows the plan, applies it, and waits until all services are healthy. */
 export const deploy = buildCommand<DeployFlags, string[], CliContext>({
@@ -53,6 +69,7 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
         brief: "build images with this machine's Docker first, and send them to the cluster or their registry",
         default: false,
       },
+      expires: EXPIRES_FLAG,
       dryRun: { kind: "boolean", brief: "show the plan, change nothing", default: false },
       json: JSON_FLAG,
     },
@@ -73,6 +90,7 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
       {
         stack: secretValues.length === 0 ? stack : { ...stack, secrets: secretValues },
         merged,
+        directory: compose.directory,
         isPartial: names.length > 0,
       },
       { ...flags, detach: flags.detach && !flags.wait },
@@ -86,20 +104,25 @@ export async function deployStack(
   {
     stack,
     merged,
+    directory,
     isPartial = false,
-  }: { readonly stack: StackSpec; readonly merged: MapNode; readonly isPartial?: boolean },
-  flags: WaitFlags & Pick<DeployFlags, "dryRun" | "json">,
+  }: Pick<ComposeResult, "stack" | "merged" | "directory"> & { readonly isPartial?: boolean },
+  flags: WaitFlags & Pick<DeployFlags, "dryRun" | "json" | "expires">,
 ): Promise<void> {
   const client = await context.client();
   await requireFunctionSupport(client, stack);
   const servicesBefore = await client("GET /v1/services", { stack: stack.name });
   if (stack.services.length === 0) await reportNoActiveServices(context, stack, merged, servicesBefore.length > 0);
-  const body = await withoutUnsupportedFields(client, stack);
+  const source = await readGitSource(context, directory);
+  const body = await withoutUnsupportedFields(client, { ...stack, ...(source && { source }) });
+  const lifetime = await lifetimeQuery(client, flags.expires);
+  printCluster(context);
   const plan = await client("PUT /v1/stacks/{name}", {
     name: stack.name,
     body,
     dryRun: flags.dryRun,
     partial: isPartial,
+    ...lifetime,
   }).catch((error: unknown) => Promise.reject(withSourceLocations(error, stack.name, merged)));
   if (flags.json) printJson(context, plan);
   else printResult(context, renderPlan(plan));
@@ -151,7 +174,8 @@ function renderPlan(plan: DeployView): string {
     changes === 0
       ? `${plan.stack}: nothing to change`
       : `${plan.stack}: ${changes} ${changes === 1 ? "change" : "changes"}${plan.dryRun ? " (dry run: nothing was done)" : ""}`;
-  return [summary, ...lines.map((line) => `  ${line}`)].join("\n");
+  const expiry = plan.expiresAt === undefined ? [] : [describeExpiry(plan.stack, plan.expiresAt)];
+  return [summary, ...lines.map((line) => `  ${line}`), ...expiry].join("\n");
 }
 
 /** davit stack ls */
@@ -164,13 +188,15 @@ const stackLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     if (json) return printJson(this, stacks);
     if (stacks.length === 0)
       return printResult(this, "there are no stacks yet; create one with davit deploy -f compose.yaml");
-    printResult(
-      this,
-      renderTable(
-        ["NAME", "SERVICES", "HEALTHY", "STATE"],
-        stacks.map((stack) => [stack.name, String(stack.services), `${stack.healthy}/${stack.desired}`, stack.state]),
-      ),
-    );
+    const hasPreviews = stacks.some(({ expiresAt }) => expiresAt !== undefined);
+    const rows = stacks.map(({ name, services, healthy, desired, state, expiresAt = "" }) => [
+      name,
+      String(services),
+      `${healthy}/${desired}`,
+      state,
+      ...(hasPreviews ? [expiresAt] : []),
+    ]);
+    printResult(this, renderTable(["NAME", "SERVICES", "HEALTHY", "STATE", ...(hasPreviews ? ["EXPIRES"] : [])], rows));
   },
 });
 
@@ -190,12 +216,13 @@ const stackPs = buildCommand<{ readonly all: boolean; readonly json: boolean }, 
   },
 });
 
-export type StackRmFlags = Omit<WaitFlags, "waitMonitor"> & { readonly volumes: boolean };
+export type StackRmFlags = Omit<WaitFlags, "waitMonitor"> & { readonly volumes: boolean; readonly yes: boolean };
 
 export const STACK_RM_FLAGS = {
   detach: WAIT_FLAGS.detach,
   timeout: WAIT_FLAGS.timeout,
   volumes: { kind: "boolean", brief: "also remove the volumes, and delete their data on all nodes", default: false },
+  yes: { kind: "boolean", brief: "do not ask for confirmation", default: false },
 } as const;
 
 /**
@@ -203,12 +230,21 @@ export const STACK_RM_FLAGS = {
  * unless --volumes is given.
  */
 const stackRm = buildCommand<StackRmFlags, string[], CliContext>({
-  docs: { brief: "remove stacks; their volumes stay, unless you use --volumes" },
+  docs: {
+    brief: "remove stacks; their volumes stay, unless you use --volumes",
+    fullDescription:
+      "Removes stacks with their services and networks. Their volumes stay, unless you use --volumes. If a context chose the cluster, it asks first on a terminal.",
+  },
   parameters: {
+    aliases: { y: "yes" },
     positional: manyRefs("STACK", "names of stacks", stackNames),
     flags: STACK_RM_FLAGS,
   },
   async func(flags, ...stacks) {
+    if (this.cluster.current.name !== undefined) {
+      const question = `Remove ${stacks.join(", ")}${flags.volumes ? " and delete the data of the volumes" : ""}?`;
+      if (!(await confirmRemoval(this, flags, question))) return;
+    }
     for (const [index, stack] of stacks.entries()) {
       if (isDetached(this)) return printInfo(this, `not removed: ${stacks.slice(index).join(", ")}`);
       await removeStack(this, stack, flags);
@@ -216,10 +252,19 @@ const stackRm = buildCommand<StackRmFlags, string[], CliContext>({
   },
 });
 
+/** Asks only on a terminal, so that scripts work. */
+export async function confirmRemoval(context: CliContext, { yes }: StackRmFlags, question: string): Promise<boolean> {
+  if (yes || !context.canPrompt || (await askYesNo(context, question))) return true;
+  printInfo(context, "nothing was removed");
+  context.process.exitCode = EXIT.failed;
+  return false;
+}
+
 /** Removes a stack, prints the plan, and waits until its services, and with --volumes its data, are gone. */
 export async function removeStack(context: CliContext, stack: string, flags: StackRmFlags): Promise<void> {
   const client = await context.client();
   const services = await client("GET /v1/services", { stack });
+  printCluster(context);
   const plan = await client("DELETE /v1/stacks/{name}", { name: stack, volumes: flags.volumes });
   printResult(context, renderPlan(plan));
   for (const warning of plan.warnings) printInfo(context, warning);
@@ -256,6 +301,7 @@ const stackRollback = buildCommand<RollbackFlags, [string?], CliContext>({
       throw new DavitError("invalid_input", `two stacks are named: ${stack} and ${flags.projectName}`);
     const name = stack ?? (await requireProject(this, flags));
     const client = await this.client();
+    printCluster(this);
     const plan = await client("POST /v1/stacks/{name}/rollback", { name, dryRun: flags.dryRun });
     printResult(this, renderPlan(plan));
     for (const warning of plan.warnings) printInfo(this, `warning: ${warning}`);

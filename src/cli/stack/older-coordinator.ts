@@ -7,9 +7,14 @@ import type { StackSpec } from "../../core/model/service-spec.ts";
 /** The first protocol version in which tasks wait for the ports listed in `expose`. */
 const EXPOSED_PORTS_PROTOCOL = 4;
 
+/** The first protocol version with previews, and with the Git commit of a version. */
+export const PREVIEWS_PROTOCOL = 5;
+
 export async function withoutUnsupportedFields(client: DavitClient, stack: StackSpec): Promise<StackSpec> {
-  if (stack.services.every(({ exposed }) => exposed === undefined)) return stack;
+  if (stack.source === undefined && stack.services.every(({ exposed }) => exposed === undefined)) return stack;
   const { protocol } = await client("GET /v1/version");
-  if (protocol >= EXPOSED_PORTS_PROTOCOL) return stack;
-  return { ...stack, services: stack.services.map(({ exposed: _exposed, ...service }) => service) };
+  if (protocol >= PREVIEWS_PROTOCOL) return stack;
+  const { source: _source, ...withoutSource } = stack;
+  if (protocol >= EXPOSED_PORTS_PROTOCOL) return withoutSource;
+  return { ...withoutSource, services: stack.services.map(({ exposed: _exposed, ...service }) => service) };
 }

@@ -5,7 +5,15 @@ import packageJson from "../../../package.json" with { type: "json" };
 import type { EventView, VersionView } from "../../contract/system.ts";
 import type { RebalanceView } from "../../contract/tasks.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { type CliContext, askConfirmation, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
+import {
+  type CliContext,
+  askConfirmation,
+  JSON_FLAG,
+  printCluster,
+  printInfo,
+  printResult,
+  printJson,
+} from "../context.ts";
 import { toSafeJson, toSingleLine } from "../render/sanitize.ts";
 import { renderTable } from "../render/table.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
@@ -53,6 +61,7 @@ export const rebalance = buildCommand<RebalanceFlags, [], CliContext>({
 async function runRebalance(this: CliContext, flags: RebalanceFlags): Promise<void> {
   const client = await this.client();
   const plan = await client("POST /v1/rebalance", { dryRun: true, body: {} });
+  printCluster(this);
   if (flags.dryRun && flags.json) return printJson(this, plan);
   if (!flags.json) printResult(this, renderPlan(plan));
   if (flags.dryRun || plan.moves.length === 0) return flags.json ? printJson(this, plan) : undefined;

@@ -9,7 +9,7 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { PROTOCOL_VERSION } from "../../core/protocol/frames.ts";
 import { findUnsupportedFeature } from "../../core/protocol/agent-features.ts";
 import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
-import { type CliContext, askConfirmation, printInfo, printResult } from "../context.ts";
+import { type CliContext, askConfirmation, printCluster, printInfo, printResult } from "../context.ts";
 import { poll } from "../poll.ts";
 import { findBinary } from "../upgrade/binaries.ts";
 import {
@@ -370,6 +370,7 @@ async function areNodesUpToDate(context: CliContext, steps: readonly NodeStep[])
  * Prints the plan and returns whether to proceed. Does not ask with --dry-run or --yes, or if everything is up to date.
  */
 async function confirmPlan(context: CliContext, flags: Flags, plan: string, isUpToDate = false): Promise<boolean> {
+  printCluster(context);
   printResult(context, plan);
   if (flags.dryRun) return false;
   if (flags.yes || isUpToDate) return true;

@@ -92,7 +92,7 @@ export class NodeUpgrader {
     const request: JoinRequest = {
       ...access,
       acceptNewHostKey: false,
-      ...(agentSocket === undefined || !this.#context.isLocal ? {} : { agentSocket }),
+      ...(agentSocket === undefined || !this.#context.isLocal() ? {} : { agentSocket }),
       ...(this.#sudoPassword === undefined ? {} : { sudoPassword: this.#sudoPassword }),
     };
     return { request, lockedKeys };

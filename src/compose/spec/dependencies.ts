@@ -6,7 +6,7 @@ import {
   type ServiceLink,
   type ServiceSpec,
 } from "../../core/model/service-spec.ts";
-import { type ComposeNode, get, type MapNode, type SourceLocation, nonNull } from "../tree/node.ts";
+import { type ComposeNode, get, mapAt, type MapNode, type SourceLocation, nonNull } from "../tree/node.ts";
 import { type Links, linkDependencies, isInCycle } from "./links.ts";
 import type { Reader } from "./reader.ts";
 
@@ -61,11 +61,6 @@ function predecessorJobs(service: MapNode): readonly string[] {
   const after = get(mapAt(service, "x-davit"), "after");
   const items = after?.kind === "list" ? after.items : [after];
   return items.flatMap((item) => (item?.kind === "scalar" ? item.text : []));
-}
-
-function mapAt(map: MapNode | undefined, key: string): MapNode | undefined {
-  const node = get(map, key);
-  return node?.kind === "map" ? node : undefined;
 }
 
 /**

@@ -81,6 +81,12 @@ export function get(map: MapNode | undefined, key: string): ComposeNode | undefi
   return map?.entries.get(key)?.node;
 }
 
+/** Returns the value of a key if it is a map. */
+export function mapAt(map: MapNode | undefined, key: string): MapNode | undefined {
+  const node = get(map, key);
+  return node?.kind === "map" ? node : undefined;
+}
+
 /** Returns undefined for a null value, so that `key:` without a value counts as an absent key. */
 export function nonNull(node: ComposeNode | undefined): ComposeNode | undefined {
   return node?.kind === "scalar" && node.value === null ? undefined : node;

@@ -91,6 +91,10 @@ export const X_DAVIT_KEYS: KeyTable = {
     "{min: 0, idle: 5m}: after 5m without connections davit keeps only min tasks; the next connection starts the others again",
   ),
   ...rowsUnder(`${PATTERN}.scale`, keyRow("davit"), "min idle"),
+  "x-davit.context": keyRow(
+    "davit",
+    "the cluster of this file, by its name in `davit context ls`; any other is refused",
+  ),
   "x-davit.ingress": keyRow("not yet"),
 };
 

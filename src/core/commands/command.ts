@@ -1,6 +1,7 @@
 // Defines commands. A command is a pure function that maps the committed state to the changes for one request, or
 // throws. It runs inside the commit queue, so it changes exactly the state that it checked.
 
+import type { VersionSource } from "../../contract/service-spec.ts";
 import type { NextRunTime } from "../model/job.ts";
 import type { IdSource } from "../model/ids.ts";
 import type { AuditDraft, Change, EventDraft, RecordKind } from "../model/records.ts";
@@ -23,6 +24,8 @@ export type CommandContext = {
   readonly hasFence?: boolean;
   /** The sender of the request: "socket" for the local socket, otherwise the token's name. */
   readonly actor?: string;
+  /** The Git commit that a deployment comes from. */
+  readonly source?: VersionSource | undefined;
   /** True if the coordinator has a hook for ACME DNS challenges. */
   readonly hasDnsHook?: boolean;
 };

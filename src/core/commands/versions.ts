@@ -44,6 +44,7 @@ export function versionRecord(
     stable: false,
     reason,
     ...(context.actor === undefined ? {} : { by: context.actor }),
+    ...(context.source === undefined ? {} : { source: context.source }),
   };
 }
 

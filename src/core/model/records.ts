@@ -4,6 +4,7 @@
 // records have an `index`. It increases with each change of the record and serves as the ETag. Pure.
 
 import type { TaskState } from "../../contract/constants.ts";
+import type { VersionSource } from "../../contract/service-spec.ts";
 import type { AcmeAccount, Authority, Certificate } from "./certificate.ts";
 import type { QuarantinedAddress } from "./quarantined-address.ts";
 import type { ClusterId, NetworkId, NodeId, ServiceId, TaskId, TokenId, VolumeId, WallMs } from "./ids.ts";
@@ -104,6 +105,8 @@ export type Service = {
    * change of the service clears it.
    */
   readonly asleep?: number;
+  /** Set if the stack is a preview: the time at which it is removed. */
+  readonly expiresAtMs?: WallMs;
   /** Users' requests for the current rollout, such as pause or promote. The next change clears it. */
   readonly asked?: RolloutRequest;
 };
@@ -127,6 +130,8 @@ export type ServiceVersion = {
   /** `by` is the user who created the version, and `reason` says why. Absent for versions from earlier releases. */
   readonly by?: string;
   readonly reason?: string;
+  /** The Git commit that the version was deployed from. */
+  readonly source?: VersionSource;
   /** The state or result of the last rollout to this version. Written by the control loop. */
   readonly outcome?: { readonly state: RolloutState; readonly message: string; readonly atMs: WallMs };
 };
@@ -369,6 +374,8 @@ export type Volume = VolumeSpec & {
   readonly settingsStack?: string;
   /** Set if this volume holds data that an import or a restore replaced. It is the name of the original volume. */
   readonly replacedIn?: string;
+  /** Set if the volume belongs to a preview: the time at which it is deleted. */
+  readonly expiresAtMs?: WallMs;
   readonly id: VolumeId;
   readonly index: number;
   readonly createdAtMs: WallMs;

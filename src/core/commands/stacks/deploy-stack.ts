@@ -23,7 +23,7 @@ import { deploySecrets, resolveSecrets, storeSecret } from "./stack-secrets.ts";
 import type { DeployContext } from "./deployment.ts";
 import { deployService, changedTemplates, removeServices, specsOutside } from "./deploy-services.ts";
 import { deployNetwork, removeNetworks } from "./deploy-networks.ts";
-import { deployVolume, removeStackVolume } from "./deploy-volumes.ts";
+import { deployVolume, otherUserOf, removeStackVolume } from "./deploy-volumes.ts";
 
 export type DeployResult = {
   readonly stack: string;
@@ -140,8 +140,14 @@ function beginDeployment(
   };
 }
 
-/** Removes a stack's services and networks. With `volumes`, also removes its volumes and their data on every node. */
-export function removeStack(input: { readonly name: string; readonly volumes: boolean }): Command<DeployResult> {
+/**
+ * Removes a stack's services and networks. With `volumes`, also removes its volumes and their data on every node.
+ * "unshared" keeps the volumes that are external or that another stack mounts.
+ */
+export function removeStack(input: {
+  readonly name: string;
+  readonly volumes: boolean | "unshared";
+}): Command<DeployResult> {
   return (state, context) => {
     const deploy: DeployContext = {
       state,
@@ -157,19 +163,20 @@ export function removeStack(input: { readonly name: string; readonly volumes: bo
     removeServices(deploy, new Set());
     removeNetworks(deploy, new Set());
     const volumes = [...state.volume.values()].filter((volume) => volume.stack === input.name);
-    deploySecrets(deploy, [], [], input.volumes ? volumes : []);
-    const stackExists = deploy.steps.length > 0 || (input.volumes && volumes.length > 0);
+    const removedVolumes = volumes.filter((volume) =>
+      input.volumes === "unshared" ? !volume.external && otherUserOf(deploy, volume) === undefined : input.volumes,
+    );
+    const keptNames = volumes.filter((volume) => !removedVolumes.includes(volume)).map(({ name }) => name);
+    deploySecrets(deploy, [], [], removedVolumes);
+    const stackExists = deploy.steps.length > 0 || (input.volumes !== false && volumes.length > 0);
     if (!stackExists) {
       const volumesNote = volumes.length > 0 ? ` (only its volumes are left)` : "";
       throw new DavitError("not_found", `there is no stack '${input.name}'${volumesNote}`, {
         hint: "list the stacks: davit stack ls",
       });
     }
-    const warnings = input.volumes
-      ? volumes.flatMap((volume) => removeStackVolume(deploy, volume))
-      : volumes.length > 0
-        ? [`these volumes stay: ${volumes.map((volume) => volume.name).join(", ")}`]
-        : [];
+    const warnings = removedVolumes.flatMap((volume) => removeStackVolume(deploy, volume));
+    if (keptNames.length > 0) warnings.push(`these volumes stay: ${keptNames.join(", ")}`);
     return deploy.changeSet.finish({
       stack: input.name,
       steps: deploy.steps,

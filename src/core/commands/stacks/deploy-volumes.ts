@@ -1,7 +1,7 @@
 // Creates and updates a stack's volumes during a deployment, and removes them with the stack. Pure.
 
 import { DavitError } from "../../model/errors.ts";
-import type { Volume } from "../../model/records.ts";
+import type { Service, Volume } from "../../model/records.ts";
 import type { VolumeSpec } from "../../model/service-spec.ts";
 import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
 import { deepEqual } from "../../model/canonical.ts";
@@ -100,11 +100,14 @@ function checkSettingsOwner({ state, stack, warnings }: DeployContext, existing:
     );
 }
 
+/** Returns a service of another stack that mounts the volume, if there is one. */
+export function otherUserOf({ state, stack }: DeployContext, volume: Volume): Service | undefined {
+  return [...state.service.values()].find((service) => service.stack !== stack && mountsVolume(state, service, volume));
+}
+
 /** Removes a volume together with its stack. Returns warnings about data that cannot be deleted. */
 export function removeStackVolume(deploy: DeployContext, volume: Volume): readonly string[] {
-  const mountingService = [...deploy.state.service.values()].find(
-    (service) => service.stack !== deploy.stack && mountsVolume(deploy.state, service, volume),
-  );
+  const mountingService = otherUserOf(deploy, volume);
   if (mountingService !== undefined) {
     throw new DavitError("in_use", `cannot remove volume ${volume.name}: service ${mountingService.name} mounts it`, {
       hint: "keep the volumes, or remove that service first",

@@ -53,10 +53,11 @@ export function settingsOwnerOf(state: State, volume: Volume): string | undefine
  * backup and replica settings change.
  */
 export function desiredVolume(state: State, stack: string, existing: Volume, spec: VolumeSpec): Unindexed<"volume"> {
-  const { id, index: _index, createdAtMs, settingsStack, ...existingSpec } = existing;
+  const { id, index: _index, createdAtMs, settingsStack, expiresAtMs, ...existingSpec } = existing;
   // The initial files no longer matter once the volume exists.
   const isFolder = existing.folder !== undefined && spec.folder !== undefined;
-  const base = { ...(spec.external || isFolder ? existingSpec : spec), id, createdAtMs };
+  const expiry = expiresAtMs === undefined ? {} : { expiresAtMs };
+  const base = { ...(spec.external || isFolder ? existingSpec : spec), ...expiry, id, createdAtMs };
   const isOwner = ownerOf(base) === stack;
   if (!isOwner && !canReplaceSettings(state, stack, existing, spec)) {
     const withExistingSettings = withSettings(base, { ...existing, labels: base.labels });

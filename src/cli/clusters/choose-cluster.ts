@@ -1,0 +1,93 @@
+// Decides which cluster a command acts on. Flags rank first, then environment variables, then the Compose file, then
+// `davit context use`. A Compose file that names a context is refused for any other cluster. Pure.
+
+import { DavitError } from "../../core/model/errors.ts";
+import { DEFAULT_CONTEXT, type Environment, type SavedContexts } from "./saved-contexts.ts";
+
+/** The values of --host and --context. */
+export type ClusterFlags = { readonly host?: string | undefined; readonly contextName?: string | undefined };
+
+export type Cluster = {
+  /** The coordinator's address. Absent for the coordinator on this machine. */
+  readonly host?: string;
+  /** The name of the context that chose the cluster, if one did. */
+  readonly name?: string;
+  readonly token?: string;
+};
+
+export type ClusterInput = {
+  readonly flags: ClusterFlags;
+  readonly env: Environment;
+  /** The value of `x-davit.context` in the command's Compose file. */
+  readonly fileContext: string | undefined;
+  /** Called only if a context is needed, so that --host works while the file of contexts is damaged. */
+  readonly readSaved: () => SavedContexts;
+};
+
+/** `origin` is the flag or variable that named the cluster. */
+type ExplicitChoice = { readonly origin: string; readonly cluster: Cluster };
+
+/** Throws `invalid_input` if the inputs name different clusters, and `not_found` for an unknown context. */
+export function chooseCluster(input: ClusterInput): Cluster {
+  const { env, fileContext, readSaved } = input;
+  const explicit =
+    explicitChoice(input, ["--host", input.flags.host], ["--context", input.flags.contextName]) ??
+    explicitChoice(input, ["DAVIT_HOST", env["DAVIT_HOST"]], ["DAVIT_CONTEXT", env["DAVIT_CONTEXT"]]);
+  if (fileContext !== undefined) {
+    const required = findContext(readSaved(), fileContext, "the Compose file");
+    if (explicit === undefined || isSameCluster(explicit.cluster, required)) return required;
+    throw new DavitError(
+      "invalid_input",
+      `the Compose file is for the context ${fileContext}, but ${explicit.origin} chooses ${describeCluster(explicit.cluster)}`,
+      { hint: `leave out ${explicit.origin}, or change x-davit.context in the file. Nothing was changed` },
+    );
+  }
+  if (explicit !== undefined) return explicit.cluster;
+  // This variable names a coordinator on this machine.
+  if (env["DAVIT_DATA_DIR"]) return {};
+  const saved = readSaved();
+  return saved.current === undefined ? {} : findContext(saved, saved.current, "davit context use");
+}
+
+type Setting = readonly [origin: string, value: string | undefined];
+
+function explicitChoice(
+  { readSaved }: ClusterInput,
+  [hostOrigin, host]: Setting,
+  [nameOrigin, name]: Setting,
+): ExplicitChoice | undefined {
+  if (!name) return host ? { origin: hostOrigin, cluster: { host } } : undefined;
+  const cluster = findContext(readSaved(), name, nameOrigin);
+  if (host && !isSameCluster({ host }, cluster))
+    throw new DavitError(
+      "invalid_input",
+      `${hostOrigin} chooses ${host}, but ${nameOrigin} chooses ${describeCluster(cluster)}`,
+      { hint: "use only one of them" },
+    );
+  return { origin: nameOrigin, cluster };
+}
+
+/** `origin` says where the name came from. Throws `not_found`. */
+export function findContext({ contexts }: SavedContexts, name: string, origin: string): Cluster {
+  if (name === DEFAULT_CONTEXT) return {};
+  const context = contexts.find((candidate) => candidate.name === name);
+  if (context !== undefined) return context;
+  const names = [DEFAULT_CONTEXT, ...contexts.map((other) => other.name)].join(", ");
+  throw new DavitError("not_found", `${origin} names the context '${name}', but this machine has only: ${names}`, {
+    hint: `add it: davit context add ${name} ssh://user@host`,
+  });
+}
+
+export function isSameCluster(a: Cluster, b: Cluster): boolean {
+  return a.host?.replace(/\/$/, "") === b.host?.replace(/\/$/, "");
+}
+
+/** For example "production (ssh://root@example.com)". */
+export function describeCluster({ name, host = "the coordinator on this machine" }: Cluster): string {
+  return name === undefined ? host : `${name} (${host})`;
+}
+
+/** True if a plan or a question has to name the cluster, because it may be one of several. */
+export function isOneOfSeveral({ name, host = "" }: Cluster): boolean {
+  return name !== undefined || /^(?:ssh|https?):\/\//.test(host);
+}

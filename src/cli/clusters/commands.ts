@@ -1,0 +1,168 @@
+// Defines the `davit context` commands, which give names to clusters and choose among them.
+
+import { buildCommand } from "@stricli/core";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { connectTo, parseHost } from "../connect.ts";
+import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "../context.ts";
+import { manyRefs, oneRef } from "../refs.ts";
+import { renderTable } from "../render/table.ts";
+import { describeCluster, findContext, isSameCluster } from "./choose-cluster.ts";
+import { DEFAULT_CONTEXT, readContexts, type SavedContext, writeContexts } from "./saved-contexts.ts";
+
+const CONTEXT_NAME = /^[a-zA-Z0-9][a-zA-Z0-9._-]{0,62}$/;
+
+async function contextNames(this: CliContext): Promise<readonly string[]> {
+  return [DEFAULT_CONTEXT, ...readContexts(this.env).contexts.map(({ name }) => name)];
+}
+
+type AddFlags = { readonly tokenStdin: boolean; readonly skipCheck: boolean };
+
+const contextAdd = buildCommand<AddFlags, [string, string], CliContext>({
+  docs: {
+    brief: "give a name to a cluster",
+    fullDescription:
+      "Saves the address of a coordinator under a name, after checking that it answers. An http or https address needs a token: save one with --token-stdin, or set DAVIT_TOKEN for each command. To replace the token, add the context again.",
+  },
+  parameters: {
+    positional: {
+      kind: "tuple",
+      parameters: [
+        { parse: String, placeholder: "NAME", brief: "name of the context, such as production" },
+        { parse: String, placeholder: "ADDRESS", brief: "ssh://user@host, https://host, or the path of a socket" },
+      ],
+    },
+    flags: {
+      tokenStdin: { kind: "boolean", brief: "read a token from standard input, and save it", default: false },
+      skipCheck: { kind: "boolean", brief: "do not check that the coordinator answers", default: false },
+    },
+  },
+  async func({ tokenStdin, skipCheck }, name, host) {
+    checkNewContext(this, { name, host });
+    const added = { name, host, ...(tokenStdin && { token: await readToken(this, host) }) };
+    if (!skipCheck) await checkConnection(this, added);
+    const saved = readContexts(this.env);
+    const previous = saved.contexts.find((other) => other.name === name);
+    const contexts = [...saved.contexts.filter((other) => other !== previous), { ...previous, ...added }];
+    writeContexts(this.env, { ...saved, contexts });
+    printResult(this, `added the context ${describeCluster(added)}`);
+    if (saved.current !== name) printInfo(this, `choose it with davit context use ${name}, or with --context ${name}`);
+  },
+});
+
+function checkNewContext({ env }: CliContext, added: SavedContext): void {
+  const { name, host } = added;
+  if (!CONTEXT_NAME.test(name) || name === DEFAULT_CONTEXT)
+    throw new DavitError("invalid_input", `'${name}' is not a valid name for a context`, {
+      hint: `use up to 63 letters, digits, dots, - and _. '${DEFAULT_CONTEXT}' always means the coordinator on this machine`,
+    });
+  const address = parseHost(host, env);
+  if (host === "" || (address.kind === "socket" && !address.path.startsWith("/")))
+    throw new DavitError("invalid_input", `cannot add the context ${name}: the path '${host}' is not absolute`, {
+      hint: "a context works in every folder, so write the whole path of the socket",
+    });
+  const existing = readContexts(env).contexts.find((other) => other.name === name);
+  if (existing !== undefined && !isSameCluster(existing, added))
+    throw new DavitError("already_exists", `cannot add the context ${name}: it exists, for ${existing.host}`, {
+      hint: `use another name, or remove it first: davit context rm ${name}`,
+    });
+}
+
+async function readToken(context: CliContext, host: string): Promise<string> {
+  if (parseHost(host, context.env).kind !== "url")
+    throw new DavitError("invalid_input", `${host} takes no token: only http and https addresses do`, {
+      hint: "leave out --token-stdin",
+    });
+  const token = (await context.readStdin()).trim();
+  if (/^\S+$/.test(token)) return token;
+  throw new DavitError("invalid_input", "cannot read a token: standard input is empty or has several words", {
+    hint: 'write: echo "$TOKEN" | davit context add NAME ADDRESS --token-stdin',
+  });
+}
+
+async function checkConnection(context: CliContext, { name, host, token }: SavedContext): Promise<void> {
+  const { env } = context;
+  const address = parseHost(host, env);
+  if (address.kind === "url" && token === undefined && !env["DAVIT_TOKEN"])
+    throw new DavitError("unauthenticated", `cannot add the context ${name}: ${host} needs a token`, {
+      hint: "pass one with --token-stdin. An admin creates it with davit token create",
+    });
+  printInfo(context, `connecting to ${host}`);
+  try {
+    const client = await connectTo(address, env, token);
+    await client("GET /v1/stacks");
+  } catch (cause) {
+    const error = cause instanceof DavitError ? cause : new DavitError("unavailable", reasonOf(cause));
+    throw new DavitError(error.code, `cannot add the context ${name}: ${error.message}`, {
+      hint: `${error.hint ?? "check the address"}. --skip-check adds it anyway`,
+      cause,
+    });
+  }
+}
+
+const contextUse = buildCommand<Record<never, never>, [string], CliContext>({
+  docs: { brief: "choose the cluster for the commands that follow" },
+  parameters: {
+    positional: oneRef(
+      "NAME",
+      `name of a context; ${DEFAULT_CONTEXT} is the coordinator on this machine`,
+      contextNames,
+    ),
+    flags: {},
+  },
+  func(_flags, name) {
+    const saved = readContexts(this.env);
+    const cluster = findContext(saved, name, "the command");
+    writeContexts(this.env, { ...(name !== DEFAULT_CONTEXT && { current: name }), contexts: saved.contexts });
+    printResult(this, `commands now use ${describeCluster(cluster)}`);
+    warnAboutVariable(this);
+  },
+});
+
+function warnAboutVariable(context: CliContext): void {
+  const variable = ["DAVIT_HOST", "DAVIT_CONTEXT", "DAVIT_DATA_DIR"].find((name) => context.env[name]);
+  if (variable === undefined) return;
+  printInfo(context, `warning: ${variable} is set in this shell and chooses the cluster instead: unset ${variable}`);
+}
+
+const contextLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
+  docs: { brief: "list the contexts; * marks the one that davit context use has chosen" },
+  parameters: { flags: { json: JSON_FLAG } },
+  func({ json }) {
+    const { current = DEFAULT_CONTEXT, contexts } = readContexts(this.env);
+    const sorted = contexts.toSorted((a, b) => (a.name < b.name ? -1 : 1));
+    const views = [{ name: DEFAULT_CONTEXT, host: "" }, ...sorted].map(({ name, host, token }: SavedContext) => ({
+      name,
+      host,
+      hasToken: token !== undefined,
+      isCurrent: name === current,
+    }));
+    if (json) return printJson(this, views);
+    const rows = views.map(({ name, host, hasToken, isCurrent }) => [
+      `${isCurrent ? "*" : " "} ${name}`,
+      host || "the coordinator on this machine",
+      hasToken ? "saved" : "",
+    ]);
+    printResult(this, renderTable(["  NAME", "ADDRESS", "TOKEN"], rows));
+    warnAboutVariable(this);
+  },
+});
+
+const contextRm = buildCommand<Record<never, never>, string[], CliContext>({
+  docs: { brief: "remove contexts from this machine; their clusters are not changed" },
+  parameters: { positional: manyRefs("NAME", "names of contexts", contextNames), flags: {} },
+  func(_flags, ...names) {
+    const saved = readContexts(this.env);
+    const unknown = names.find((name) => !saved.contexts.some((context) => context.name === name));
+    if (unknown !== undefined)
+      throw new DavitError("not_found", `cannot remove the context '${unknown}': no saved context has that name`, {
+        hint: "list the contexts: davit context ls",
+      });
+    const contexts = saved.contexts.filter(({ name }) => !names.includes(name));
+    const wasCurrent = saved.current !== undefined && names.includes(saved.current);
+    writeContexts(this.env, wasCurrent ? { contexts } : { ...saved, contexts });
+    printResult(this, `removed ${names.join(", ")}`);
+    if (wasCurrent) printInfo(this, "commands now use the coordinator on this machine");
+  },
+});
+
+export const CONTEXT_COMMANDS: Commands = { add: contextAdd, use: contextUse, ls: contextLs, rm: contextRm };

@@ -1,0 +1,32 @@
+// Removes previews, the stacks that were deployed with --expires, when their time has come.
+
+import { type CommandContext, withAudit } from "../../core/commands/command.ts";
+import { previewExpiries, removeExpiredPreview } from "../../core/commands/stacks/previews.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+
+/** The longest wait between two checks. Timers do not follow a wall clock that is set. */
+const MAX_WAIT_MS = 60_000;
+
+export class PreviewController extends Controller {
+  readonly #commandContext: () => CommandContext;
+
+  constructor(context: ControllerContext, commandContext: () => CommandContext) {
+    super(context, { name: "previews", wakeOn: ({ kind }) => kind === "service" });
+    this.#commandContext = commandContext;
+  }
+
+  protected override reconcile(): NextRunMs {
+    const { queue, clock } = this.context;
+    const waitsMs: number[] = [];
+    for (const [stack, expiresAtMs] of previewExpiries(queue.state)) {
+      if (expiresAtMs > clock.nowMs()) waitsMs.push(expiresAtMs - clock.nowMs());
+      else this.jobs.run(stack, () => this.#remove(stack));
+    }
+    return waitsMs.length === 0 ? undefined : Math.min(MAX_WAIT_MS, ...waitsMs);
+  }
+
+  async #remove(stack: string): Promise<undefined> {
+    const command = withAudit("davit", "stack.remove", removeExpiredPreview(stack), stack);
+    await this.context.queue.commit((state) => command(state, this.#commandContext()));
+  }
+}

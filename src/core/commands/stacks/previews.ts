@@ -1,0 +1,125 @@
+// Handles previews: stacks that remove themselves at a set time, together with their own volumes. A stack has no record
+// of its own, so each of a preview's services and volumes carries the time. Pure.
+
+import type { DeployStepView } from "../../../contract/stacks.ts";
+import { DavitError } from "../../model/errors.ts";
+import type { Change, Service, Volume } from "../../model/records.ts";
+import type { StackSpec } from "../../model/service-spec.ts";
+import type { State } from "../../model/world.ts";
+import { ChangeSet } from "../change-set.ts";
+import { type Command, type CommandOutcome, unchanged } from "../command.ts";
+import { type DeployResult, removeStack } from "./deploy-stack.ts";
+
+/** The lifetime that a deployment requests. Undefined keeps a preview's time; "never" makes it an ordinary stack. */
+export type Lifetime = number | "never" | undefined;
+
+/** Returns the time at which each preview is removed, by the name of its stack. */
+export function previewExpiries(state: State): ReadonlyMap<string, number> {
+  const expiries = new Map<string, number>();
+  for (const records of [state.service, state.volume])
+    for (const { stack, expiresAtMs } of records.values())
+      if (stack !== undefined && expiresAtMs !== undefined)
+        expiries.set(stack, Math.max(expiresAtMs, expiries.get(stack) ?? 0));
+  return expiries;
+}
+
+/**
+ * Wraps the deployment of `spec` so that it creates, renews or ends a preview. Throws `conflict` if the stack exists and
+ * is no preview, and `invalid_input` if a preview would get a volume that is not its own.
+ */
+export function withLifetime<Result extends DeployResult>(
+  spec: Pick<StackSpec, "name" | "volumes">,
+  lifetimeMs: Lifetime,
+  deploy: Command<Result>,
+): Command<Result & { readonly expiresAtMs?: number }> {
+  return (state, context) => {
+    const previousMs = previewExpiries(state).get(spec.name);
+    const expiresAtMs =
+      lifetimeMs === "never" ? undefined : lifetimeMs === undefined ? previousMs : context.nowMs + lifetimeMs;
+    if (previousMs === undefined && expiresAtMs === undefined) return deploy(state, context);
+    if (previousMs === undefined) checkIsNew(state, spec.name);
+    if (expiresAtMs !== undefined) checkOwnVolumes(spec);
+    const outcome = withExpiry(state, spec.name, expiresAtMs, deploy(state, context));
+    if (expiresAtMs === undefined) {
+      const warnings = [
+        ...outcome.result.warnings,
+        `${spec.name} is no longer a preview: it stays until you remove it`,
+      ];
+      return { ...outcome, result: { ...outcome.result, warnings } };
+    }
+    return { ...outcome, result: { ...outcome.result, expiresAtMs } };
+  };
+}
+
+function checkIsNew(state: State, stack: string): void {
+  const hasServices = [...state.service.values()].some((service) => service.stack === stack);
+  const volumes = ownVolumes(state, stack).map(({ name }) => name);
+  if (!hasServices && volumes.length === 0) return;
+  const reason = hasServices ? "the stack exists" : `an earlier stack of that name has left ${volumes.join(", ")}`;
+  throw new DavitError("conflict", `cannot make ${stack} a preview: ${reason}, and a preview deletes its volumes`, {
+    hint: `give the preview a new name, such as --name ${stack}-pr1`,
+  });
+}
+
+function checkOwnVolumes({ name: stack, volumes }: Pick<StackSpec, "name" | "volumes">): void {
+  const named = volumes.find(({ name, external }) => !external && !name.startsWith(`${stack}_`));
+  if (named === undefined) return;
+  throw new DavitError(
+    "invalid_input",
+    `cannot deploy the preview ${stack}: its volume has the fixed name ${named.name}, so it may hold other data, and a preview deletes its volumes`,
+    { hint: "remove the volume's name: from the file. To use existing data and keep it, set external: true" },
+  );
+}
+
+function ownVolumes(state: State, stack: string): readonly Volume[] {
+  return [...state.volume.values()].filter((volume) => volume.stack === stack && !volume.external);
+}
+
+/** Extends a deployment's changes, so that all services and own volumes of the stack have this expiry. */
+function withExpiry<Result>(
+  state: State,
+  stack: string,
+  expiresAtMs: number | undefined,
+  outcome: CommandOutcome<Result>,
+): CommandOutcome<Result> {
+  const stamp = <Record extends Service | Volume>({ expiresAtMs: _previous, ...record }: Record): Record =>
+    (expiresAtMs === undefined ? record : { ...record, expiresAtMs }) as Record;
+  const changedIds = new Set(outcome.changes.map((change) => (change.op === "put" ? change.record.id : change.id)));
+  const isOutdated = (record: Service | Volume): boolean =>
+    record.stack === stack && record.expiresAtMs !== expiresAtMs && !changedIds.has(record.id);
+  const others = new ChangeSet();
+  for (const service of state.service.values())
+    if (isOutdated(service)) others.replace("service", service, stamp(service));
+  for (const volume of ownVolumes(state, stack))
+    if (isOutdated(volume)) others.replace("volume", volume, stamp(volume));
+  const { changes: otherChanges, guards } = others.finish(undefined);
+  const changes = outcome.changes.map((change): Change => {
+    if (change.op !== "put") return change;
+    if (change.kind === "service" && change.record.stack === stack) return { ...change, record: stamp(change.record) };
+    const isOwnVolume = change.kind === "volume" && change.record.stack === stack && !change.record.external;
+    return isOwnVolume ? { ...change, record: stamp(change.record) } : change;
+  });
+  return { ...outcome, changes: [...changes, ...otherChanges], guards: [...outcome.guards, ...guards] };
+}
+
+/** Removes a preview if its time has come. External volumes stay, and so do volumes that another stack mounts. */
+export function removeExpiredPreview(stack: string): Command<undefined> {
+  return (state, context) => {
+    if ((previewExpiries(state).get(stack) ?? Infinity) > context.nowMs) return unchanged(undefined);
+    const removal = removeStack({ name: stack, volumes: "unshared" })(state, context);
+    // The volumes that stay become ordinary volumes.
+    const outcome = withExpiry(state, stack, undefined, removal);
+    const message = [
+      `preview ${stack} has expired`,
+      ...describeRemoval(removal.result.steps),
+      ...removal.result.warnings,
+    ];
+    const event = { type: "stack.expired", subject: { kind: "stack", id: stack, name: stack } } as const;
+    return { ...outcome, events: [{ ...event, message: message.join("; ") }, ...outcome.events], result: undefined };
+  };
+}
+
+function describeRemoval(steps: readonly DeployStepView[]): readonly string[] {
+  const volumes = steps.filter(({ subject }) => subject.kind === "volume").map(({ subject }) => subject.name);
+  return volumes.length === 0 ? [] : [`deleting ${volumes.join(", ")}`];
+}
