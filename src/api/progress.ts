@@ -24,7 +24,7 @@ import type { Rollout } from "../core/model/rollout.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { State, World } from "../core/model/world.ts";
 import { describeUnhealthy } from "../core/plan/rollout/rollout.ts";
-import { dataHint } from "./data-hint.ts";
+import { isDataUnavailable } from "./data-hint.ts";
 import { jobProgress } from "./jobs.ts";
 import { type ServiceSummary, summarizeService } from "./services.ts";
 import { compareTasks, taskView } from "./tasks.ts";
@@ -332,7 +332,7 @@ function placementFailureMessage(world: World, summary: ServiceSummary): string 
 function isAboutToBeReplaced(world: World, { service, version }: ServiceSummary, task: Task): boolean {
   if (!isStranded(world, task) || task.onlyNode !== undefined || version.spec.replaceAfterMs !== undefined)
     return false;
-  return dataHint(world, service, task.volumes) === undefined;
+  return !isDataUnavailable(world, service, task.volumes);
 }
 
 /**

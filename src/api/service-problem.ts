@@ -100,7 +100,7 @@ const RULES: readonly Rule[] = [
  * Returns the service's problem, if any. `liveTasks` are its tasks that should run. Jobs never have a problem here,
  * because their runs report failures.
  */
-export function serviceProblem(world: World, service: Service, liveTasks: readonly Task[]): ServiceView["problem"] {
+export function serviceProblem(world: World, nowMs: number, service: Service, liveTasks: readonly Task[]): ServiceView["problem"] {
   if (isJobMode(service.mode)) return undefined;
   const { state } = world;
   const rollout = state.rollout.get(service.id);
@@ -115,8 +115,8 @@ export function serviceProblem(world: World, service: Service, liveTasks: readon
       view.reason === "" || (view.state === "running" && view.healthy === undefined && !isOnLostNode(world, task));
     const reason = `${view.name}: ${isRetry ? `it ended, and is starting again (attempt ${view.attempt})` : view.reason}`;
     const template = templateOf(state, task);
-    const mayNeedData = cause === "placement" || cause === "node_lost";
-    const hint = (mayNeedData ? taskDataHint(world, task) : undefined) ?? generalHint;
+    const mayNeedData = cause === "placement" || cause === "node_lost" || (cause === "container_start" && task.volumes.some((name) => reason.includes(`volume ${name} `)));
+    const hint = (mayNeedData ? taskDataHint(world, nowMs, task) : undefined) ?? generalHint;
     return {
       cause,
       reason,
@@ -128,7 +128,7 @@ export function serviceProblem(world: World, service: Service, liveTasks: readon
   const blockedReplacement = problemTasks.map((task) => replacementProblem(world, task)).find(Boolean);
   if (blockedReplacement !== undefined) return blockedReplacement;
   const blockedTask = problemTasks.find(({ waitsFor }) => waitsFor === "service");
-  if (blockedTask?.waiting !== undefined && hasFailedDependency(world, service))
+  if (blockedTask?.waiting !== undefined && hasFailedDependency(world, nowMs, service))
     return { cause: "dependency", reason: blockedTask.waiting, hint: "repair the service or job that it depends on" };
   return isUpdateHalted
     ? { cause: "update_paused", reason: rollout.message, hint: "resume the update, or roll back" }
@@ -209,7 +209,7 @@ export function firstTaskProblem(
   return {
     cause: "placement",
     reason,
-    hint: dataHint(world, service, volumeNames(template, 1)) ?? PLACEMENT_HINT,
+    hint: dataHint(world, nowMs, service, volumeNames(template, 1)) ?? PLACEMENT_HINT,
     ...optionalField("missingLabel", missingLabel(world, template)),
   };
 }
@@ -247,7 +247,7 @@ function hasWarning(status: TaskStatus | undefined): boolean {
  * Follows depends_on to the first service that is not waiting for a dependency, and returns whether that service has
  * failed.
  */
-function hasFailedDependency(world: World, dependent: Service): boolean {
+function hasFailedDependency(world: World, nowMs: number, dependent: Service): boolean {
   const { state } = world;
   const seen = new Set<Service>();
   let service = dependent;
@@ -256,14 +256,14 @@ function hasFailedDependency(world: World, dependent: Service): boolean {
     const { id } = service;
     const tasks = [...state.task.values()].filter(({ serviceId }) => serviceId === id);
     const blocked = unmetDependency(world, service, currentVersion(state, service), tasks);
-    if (blocked === undefined) return seen.size > 1 && isServiceFailing(world, service, tasks);
+    if (blocked === undefined) return seen.size > 1 && isServiceFailing(world, nowMs, service, tasks);
     service = blocked.blocker;
   }
   return false;
 }
 
-function isServiceFailing(world: World, service: Service, tasks: readonly Task[]): boolean {
+function isServiceFailing(world: World, nowMs: number, service: Service, tasks: readonly Task[]): boolean {
   if (isJobMode(service.mode)) return runsOf(world, service).at(-1)?.state === "failed";
   const liveTasks = tasks.filter(({ desired, waitsFor }) => desired === "running" && waitsFor !== "service");
-  return serviceProblem(world, service, liveTasks) !== undefined;
+  return serviceProblem(world, nowMs, service, liveTasks) !== undefined;
 }

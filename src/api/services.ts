@@ -258,7 +258,7 @@ export function serviceView(
           message: status.message,
         };
   const problem =
-    serviceProblem(world, service, live) ??
+    serviceProblem(world, nowMs, service, live) ??
     (isEmpty ? firstTaskProblem(world, nowMs, service, usage) : exitProblem(world, nowMs, service, live));
   return {
     id: service.id,

@@ -56,7 +56,7 @@ export function clusterViews(deps: ApiDependencies): ClusterViews {
       version: currentVersion(world.state, service),
     })),
     runs: [...world.state.run.values()],
-    dataHintOf: (taskId) => taskDataHint(world, world.state.task.get(taskId)),
+    dataHintOf: (taskId) => taskDataHint(world, deps.backend.nowMs(), world.state.task.get(taskId)),
   };
 }
 

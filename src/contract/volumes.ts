@@ -32,6 +32,14 @@ const volumeSchema = z
     removedNodes: optional(z.array(text)),
     /** Names of the nodes that have stale (unused) data of the volume. Absent if there are none. */
     oldOn: optional(z.array(text)),
+    /** When a task last had the stale data on each node. While copies conflict, the current node is listed too. */
+    lastUsed: optional(z.array(z.object({ node: text, at: z.iso.datetime() }))),
+    /** Set while davit does not know which copy is the newest. No new task gets the volume, and running tasks continue. */
+    hold: optional(z.object({ reason: text, hint: text })),
+    /** Set if the node in `nodes` no longer has the data, because it was deleted outside davit. */
+    isMissing: optional(z.literal(true)),
+    /** Why no node can keep the second copy that `x-davit.copies` asks for. Absent if one can. */
+    noCopyReason: optional(text),
     /**
      * Set if this volume holds the previous data of another volume, which an import or a restore replaced. Gives that
      * volume's name and the time.
@@ -167,6 +175,15 @@ export const forgetVolume = endpoint("POST /v1/volumes/{ref}/forget", {
   access: "deploy",
   ifMatch: true,
   body: forgetVolumeSchema,
+  answer: volumeSchema,
+});
+
+export const useVolume = endpoint("POST /v1/volumes/{ref}/use", {
+  summary:
+    "Brings stale data back: the volume's old copy on a node, or the replaced data that this volume holds. The data that was in use is kept",
+  access: "deploy",
+  ifMatch: true,
+  body: z.strictObject({ node: optional(shortText) }).openapi("UseVolumeRequest"),
   answer: volumeSchema,
 });
 

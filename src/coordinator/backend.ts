@@ -270,7 +270,7 @@ function describeRemainingVolumes(state: State, volumes: readonly Volume[]): str
   });
   return [
     `the host keeps the data of ${descriptions.join(", ")}`,
-    "to use this data again, add the host again (davit node add). To start with empty volumes: davit volume forget VOLUME",
+    "to use this data again, add the host again (davit node add). If it is gone for good, davit status shows what is left of each volume",
   ].join("; ");
 }
 

@@ -38,6 +38,8 @@ import { VolumeBackupController } from "./volumes/volume-backup-controller.ts";
 import { VolumeReplicaController } from "./volumes/volume-replica-controller.ts";
 import { VolumeDeletionController } from "./volumes/volume-deletion-controller.ts";
 import { createVolumeClient, type VolumeClientInput } from "./volumes/volume-client.ts";
+import { VolumeInventoryController } from "./volumes/volume-inventory-controller.ts";
+import { createVolumeStoreClient } from "./volumes/volume-store-client.ts";
 import { VolumeTransferController } from "./volumes/volume-transfer-controller.ts";
 
 /** The SSH connections to the nodes, and the cluster's key that authenticates them. */
@@ -85,7 +87,8 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
   const deletions = createVolumeDeletionController(input, agentShell);
   const transports = volumeTransports(input, agents);
   const volumes = createVolumeClient(transports);
-  const transfers = new VolumeTransferController(context, { hosts: volumes });
+  const store = createVolumeStoreClient(agents, () => input.queue.state);
+  const transfers = new VolumeTransferController(context, { hosts: volumes, store });
   const backups = createVolumeBackupController(input, createResticClient(transports));
   return {
     joins: new NodeJoiner({
@@ -107,7 +110,8 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
       deletions,
       transfers,
       backups,
-      new VolumeReplicaController(context, { hosts: createVolumeReplicaClient(transports) }),
+      new VolumeReplicaController(context, { hosts: createVolumeReplicaClient(transports), store }),
+      new VolumeInventoryController(context, { store, newIds: () => commandContextFactory(input)().newId }),
       new ImageCleanupController(context, blobs),
       new ImageDeliveryController(context, { blobs, hosts: createImageClient(agents, blobs) }),
     ],

@@ -133,6 +133,7 @@ function everyCall(): readonly Call[] {
     ["GET", "/v1/volume-deletions"],
     ["POST", "/v1/volumes/shop_data/forget", {}],
     ["POST", "/v1/volumes/shop_data/promote"],
+    ["POST", "/v1/volumes/shop_data/use", { node: "n1" }],
     ["DELETE", "/v1/volumes/shop_data"],
     ["POST", "/v1/nodes", JOIN],
     ["POST", "/v1/nodes/n1/upgrade", {}],

@@ -280,12 +280,17 @@ test("a service reports a problem when its update cannot stop the old task becau
   expect(problemIn(model)).toMatchObject({ cause: "replacement_blocked", hint: "start or restart Docker on n1" });
 });
 
-test("when the node with a service's data is confirmed dead, the reported problem suggests promoting the volume's replica", () => {
+test("when the node with a service's data is confirmed dead, the reported problem names the second copy with its age, and an empty volume last", () => {
   const model = deployed({ volume: "data" });
   model.run(12_000);
   model.node("n2");
   const node = model.state.node.get("n1") ?? expect.fail("no node");
   model.state.node.set(node.id, { ...node, confirmedDeadAtMs: model.nowMs });
   model.run(12_000);
-  expect(problemIn(model)?.hint).toContain("davit volume promote data");
+  expect(problemIn(model)?.hint).toContain("run davit volume forget data (an empty volume: davit knows of no other copy");
+  const [{ id } = expect.fail("no volume")] = model.state.volume.values();
+  model.state.volumeCopy.set(id, { id, volumeIds: [id], nodeId: asId("n2"), atMs: model.nowMs - 180_000 });
+  expect(problemIn(model)?.hint).toContain(
+    "run davit volume promote data (the second copy on n2, 3 min old). As a last resort, run davit volume forget data",
+  );
 });

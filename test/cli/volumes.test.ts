@@ -253,10 +253,11 @@ test("after the node with the data is removed, `status` and `volume promote` lea
   expect(await cli.run("node", "rm", "--force", "n1"), cli.stderr).toBe(0);
   backend.run(20_000);
   await cli.run("status");
-  expect(cli.stdout).toContain("To use its second copy on n2, run davit volume promote shop_data.");
+  expect(cli.stdout).toContain("run davit volume promote shop_data (the second copy on n2, 20 s old)");
   await cli.run("volume", "promote", "shop_data");
   expect(cli.stderr).toContain("what was written later is only on n1");
   expect(await cli.run("volume", "forget", "shop_data")).toBe(0);
+  expect(cli.stderr).toContain("shop_data has a second copy on n2");
   backend.run(20_000);
   expect((await client("GET /v1/services/{ref}", { ref: "shop_store" })).problem?.hint).toContain(
     "davit volume promote shop_data",

@@ -23,7 +23,11 @@ export function controllerContext(clock: Clock, model = new WorldModel()): TestC
   const onCommit = new Set<CommitListener>();
   const events: EventDraft[] = [];
   const disk: TestContext["disk"] = { error: undefined };
-  const notify = (): void => onChange.forEach((listener) => listener());
+  let revision = 1;
+  const notify = (): void => {
+    revision++;
+    onChange.forEach((listener) => listener());
+  };
   const subscribe =
     <Listener>(listeners: Set<Listener>) =>
     (listener: Listener) => {
@@ -32,7 +36,9 @@ export function controllerContext(clock: Clock, model = new WorldModel()): TestC
     };
   const queue: ControllerContext["queue"] = {
     state: model.state,
-    revision: 1,
+    get revision() {
+      return revision;
+    },
     onCommit: subscribe(onCommit),
     commit: async (build) => {
       const draft = build(model.state);

@@ -112,6 +112,7 @@ export class AgentCore implements SessionShared {
       leaseLeftMs: (leaseMs) => this.lease.remainingTaskLeaseMs(leaseMs),
       containerNetwork: ports.containerNetwork,
       fetchImage: ports.fetchImage,
+      admitTask: ports.admitTask,
       onEngineLost: (reason) => this.#engineWatch.reconnect(reason),
       onStatuses: (changed, removed) => this.#session?.observe(changed, removed),
       onPlanned: (plan) => this.#onPlanned(plan),

@@ -1,5 +1,6 @@
 // Defines the agent's dependencies (ports) and its identity.
 
+import type { VolumeAssignment } from "../../src/core/model/assignments.ts";
 import type { Welcome } from "../../src/core/protocol/frames.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import type { ContainerEngine } from "../../src/ports/container-engine.ts";
@@ -35,6 +36,8 @@ export type AgentPorts = {
   readonly containerNetwork: ContainerNetwork;
   /** Fetches an image that is stored in the cluster into Docker. If absent, Docker pulls it like any other image. */
   readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
+  /** Checks and records the history of a task's volumes before its container starts. If absent, nothing is checked. */
+  readonly admitTask?: ((volumes: readonly VolumeAssignment[]) => Promise<void>) | undefined;
   readonly nodeFacts: () => Promise<Welcome["node"]>;
   /** The components that apply the network configuration on this node. The WireGuard mesh comes first. */
   readonly networkControllers: readonly NetworkController[];

@@ -14,6 +14,7 @@ import { createHasher } from "../../src/system/hasher.ts";
 import { configureLog, createLog, type LogLevel } from "../../src/system/log.ts";
 import { createSystemRandom } from "../../src/system/random.ts";
 import { writeStdout } from "../../src/system/standard-output.ts";
+import { ID_BYTES, idFromBytes } from "../../src/core/model/ids.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import type { NetworkController } from "../../src/ports/node-network.ts";
 import packageJson from "../../package.json" with { type: "json" };
@@ -59,6 +60,8 @@ import { createAgentDisk } from "./state/disk.ts";
 import { createSealer, ensureSecretKey } from "./state/secret-key.ts";
 import { claimState } from "./state/identity.ts";
 import { ensureAgentKey, loadAgentSigner } from "./session/agent-key.ts";
+import { createVolumeDisk } from "./volumes/store/volume-disk.ts";
+import { VolumeStore } from "./volumes/store/volume-store.ts";
 import { IssuerKeys } from "./session/issuer.ts";
 
 /** Time between notifications to systemd's watchdog: a third of the unit's WatchdogSec=30. */
@@ -108,12 +111,13 @@ async function serve(paths: AgentPaths): Promise<number> {
   mkdirSync(paths.stateDir, { recursive: true, mode: 0o700 });
   chmodSync(paths.stateDir, 0o700);
   const systemd = createSdNotify(process.env["NOTIFY_SOCKET"]);
-  const { core, reporter, collector, engine, ingress, images } = await createComponents(paths, config);
+  const volumes = new DockerVolumes(paths.engineSocket);
+  const volumeStore = createVolumeStore(volumes, config);
+  const { core, reporter, collector, engine, ingress, images } = await createComponents(paths, config, volumeStore);
   const groupId = groupIdOf("davit");
   const control = listenForControl(`${paths.runtimeDir}/control.sock`, groupId, (stream) => core.accept(stream));
-  const volumes = new DockerVolumes(paths.engineSocket);
   const volumeHost = { ...paths, volumes, clock: core.clock, clusterId: config.clusterId };
-  const bulkContext = { core, engine, ingress, images, volumes, volumeHost };
+  const bulkContext = { core, engine, ingress, images, volumes, volumeHost, volumeStore };
   const bulk = await serveBulk(`${paths.runtimeDir}/agent.sock`, groupId, bulkContext);
   const stopRequest = stopSignal(systemd, core);
   systemd.ready();
@@ -143,13 +147,20 @@ type AgentComponents = {
   readonly images: NodeImages;
 };
 
-async function createComponents(paths: AgentPaths, config: NodeConfig): Promise<AgentComponents> {
+function createVolumeStore(volumes: DockerVolumes, { clusterId }: NodeConfig): VolumeStore {
+  const random = createSystemRandom();
+  const newId = (): string => idFromBytes(random.bytes(ID_BYTES));
+  return new VolumeStore({ volumes, disk: createVolumeDisk(), clock: createSystemClock(), clusterId, newId });
+}
+
+async function createComponents(paths: AgentPaths, config: NodeConfig, store: VolumeStore): Promise<AgentComponents> {
   const clock = createSystemClock();
   const log = createLog("agent");
   const disk = createAgentDisk(paths.stateDir, paths.runtimeDir);
   await claimState(disk, config, log);
   const engine = new FunctionEngine(paths.engineSocket, process.execPath, runOnHost);
   const issuerKeys = await IssuerKeys.load(disk, config.issuerKeys);
+  const { nodeId, clusterId } = config;
   const bootId = readBootId();
   const meshKey = ensureMeshKey(meshKeyPath(paths));
   const staticFacts = { bootId, agentVersion: packageJson.version, protocol: PROTOCOL_VERSION, meshKey };
@@ -171,6 +182,7 @@ async function createComponents(paths: AgentPaths, config: NodeConfig): Promise<
       verifier: createVerifier(() => issuerKeys.all),
       signer,
       fetchImage: (reference) => images.fetch(reference),
+      admitTask: (volumes) => store.admitTask(volumes),
       issuerKeys,
       probes: createProbeRunner(engine, clock),
       liveContainers,
@@ -182,13 +194,7 @@ async function createComponents(paths: AgentPaths, config: NodeConfig): Promise<
       activity: createServiceActivity(conntrack, ingress, clock),
       peers: { links: new TcpLinks(), verifierOf },
     },
-    {
-      nodeId: config.nodeId,
-      clusterId: config.clusterId,
-      bootId,
-      version: packageJson.version,
-      limits: poolLimits(cpus().length),
-    },
+    { nodeId, clusterId, bootId, version: packageJson.version, limits: poolLimits(cpus().length) },
   );
   const reporter = new HostReporter(core, facts, paths.stateDir);
   const collector = new ImageCollector({

@@ -3,6 +3,7 @@
 import { mountsVolume } from "../../core/commands/volumes/volume-users.ts";
 import { deletionBlocker, volumeExists, nodeName } from "../../core/commands/volumes/volume-deletions.ts";
 import { perReplicaVolumesOf } from "../../core/facts/per-replica-volumes.ts";
+import { volumeHold } from "../../core/facts/volume-holds.ts";
 import { volumeReplicaOf, staleDataNodesOf } from "../../core/facts/volume-replicas.ts";
 import { transferOf } from "../../core/facts/volume-transfers.ts";
 import { reasonOf } from "../../core/model/errors.ts";
@@ -41,11 +42,26 @@ export function volumeView(state: State, volume: Volume): VolumeView {
     ...(removedNodes.length === 0 ? {} : { removedNodes }),
     ...(staleNodeIds.length === 0 ? {} : { oldOn: staleNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
     ...(replacedIn === undefined ? {} : { replaced: { volume: replacedIn, at: iso(volume.createdAtMs) } }),
+    ...historyFields(state, volume),
     ...optionalField("copy", replicaView(state, volume)),
     ...optionalField("transfer", transferView(state, volume)),
     ...optionalField("backup", volumeBackupView(state, volume)),
     services: services.map((service) => service.name).sort(),
     index,
+  };
+}
+
+function historyFields(state: State, volume: Volume): Pick<VolumeView, "lastUsed" | "hold" | "isMissing" | "noCopyReason"> {
+  const { oldUsedAtMs = {}, isMissing, noReplicaReason, nodeIds = [], old = [], conflict } = state.volumePin.get(volume.id) ?? {};
+  const lastUsed = [...(conflict === undefined ? [] : nodeIds), ...old].flatMap((nodeId) => {
+    const atMs = oldUsedAtMs[nodeId];
+    return atMs === undefined ? [] : [{ node: nodeName(state, nodeId), at: iso(atMs) }];
+  });
+  return {
+    ...(lastUsed.length === 0 ? {} : { lastUsed }),
+    ...optionalField("hold", volumeHold(state, volume)),
+    ...optionalField("isMissing", isMissing),
+    ...optionalField("noCopyReason", noReplicaReason),
   };
 }
 
@@ -85,8 +101,8 @@ export async function volumeSizes(
   const { state } = backend.world();
   const volumeNamesByNode = new Map<NodeId, string[]>();
   for (const { id, name } of volumes) {
-    const { nodeIds = [], old: staleNodeIds = [] } = state.volumePin.get(id) ?? {};
-    for (const nodeId of [...nodeIds, ...staleNodeIds])
+    const { nodeIds = [], old: staleNodeIds = [], isMissing } = state.volumePin.get(id) ?? {};
+    for (const nodeId of [...(isMissing === true ? [] : nodeIds), ...staleNodeIds])
       if (state.node.has(nodeId)) volumeNamesByNode.set(nodeId, [...(volumeNamesByNode.get(nodeId) ?? []), name]);
   }
   const queries = [...volumeNamesByNode].map(async ([nodeId, names]): Promise<readonly VolumeSizeView[]> => {

@@ -3,7 +3,7 @@
 
 import type { NodeView } from "../../contract/nodes.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
-import type { CliContext } from "../context.ts";
+import { type CliContext, printInfo } from "../context.ts";
 
 type BoundVolume = { readonly volume: VolumeView; readonly services: readonly string[] };
 
@@ -29,6 +29,17 @@ export async function findBoundVolumes(context: CliContext, { id, name }: NodeVi
     if (services.length === 0 || volume.nodes.some((other) => other !== name)) return [];
     return [{ volume, services: [...new Set(services)].sort() }];
   });
+}
+
+/** Names the volumes whose second copy is on a node that is about to be drained or removed. */
+export async function printSecondCopies(context: CliContext, { name }: NodeView): Promise<void> {
+  const client = await context.client();
+  const volumes = (await client("GET /v1/volumes")).filter(({ copy }) => copy?.node === name);
+  if (volumes.length === 0) return;
+  printInfo(
+    context,
+    `${name} has the second copy of ${volumes.map((volume) => volume.name).join(", ")}: davit makes a new one on another node, and davit status reports it if none can take it`,
+  );
 }
 
 /** Formats the services and their volumes, such as "shop_db (shop_data); shop_web (shop_files)". */

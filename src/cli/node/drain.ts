@@ -10,7 +10,7 @@ import { waitForChange } from "../poll.ts";
 import { nodeNames, oneRef } from "../refs.ts";
 import { waitForTransfer } from "../volume/data.ts";
 import { DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../wait.ts";
-import { findBoundVolumes, formatBoundVolumes } from "./bound-volumes.ts";
+import { findBoundVolumes, formatBoundVolumes, printSecondCopies } from "./bound-volumes.ts";
 
 const MAX_LISTED_TASKS = 8;
 
@@ -102,6 +102,7 @@ async function confirmDrain(context: CliContext, ref: string, yes: boolean): Pro
   const client = await context.client();
   const node = await client("GET /v1/nodes/{ref}", { ref });
   const { name } = node;
+  await printSecondCopies(context, node);
   const affectedVolumes = await findBoundVolumes(context, node);
   if (affectedVolumes.length === 0) return true;
   const [first] = affectedVolumes;

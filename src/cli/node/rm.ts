@@ -7,7 +7,7 @@ import type { NodeView } from "../../contract/nodes.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { reportDetached } from "../poll.ts";
 import { nodeNames, oneRef } from "../refs.ts";
-import { findBoundVolumes, formatBoundVolumes } from "./bound-volumes.ts";
+import { findBoundVolumes, formatBoundVolumes, printSecondCopies } from "./bound-volumes.ts";
 
 type Flags = { readonly force: boolean; readonly volumes: boolean; readonly yes: boolean };
 
@@ -67,5 +67,6 @@ async function confirmRemoval(context: CliContext, node: NodeView, withVolumes: 
     );
     printInfo(context, `  to move the data first: davit node drain ${node.name} --move-volumes`);
   }
+  await printSecondCopies(context, node);
   return await askYesNo(context, `Remove ${node.name} (${node.address}) from the cluster?`);
 }

@@ -5,7 +5,6 @@ import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "../../client/client.ts";
 import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
 import {
-  askYesNo,
   ALWAYS_JSON_FLAG,
   type CliContext,
   type Commands,
@@ -21,6 +20,7 @@ import { renderTable } from "../render/table.ts";
 import { formatAge, formatBytes } from "../render/units.ts";
 import { renderBackup, volumeBackup, volumeRestore, volumeSnapshots } from "./backup.ts";
 import { volumeExport, volumeImport, volumeMove } from "./data.ts";
+import { volumeUse } from "./use.ts";
 import { WAIT_FLAGS } from "../wait.ts";
 
 /** davit volume ls */
@@ -39,6 +39,7 @@ const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     if (volumes.length === 0)
       printResult(this, "there are no volumes yet: davit creates them for the services of Compose files");
     else printResult(this, renderVolumes(volumes, sizes, this.nowMs()));
+    for (const line of volumes.flatMap(renderWarnings)) printInfo(this, line);
     for (const { name, copy } of volumes)
       if (copy?.message !== undefined)
         printInfo(this, `the copy of ${name} on ${copy.node} is not renewed: ${copy.message}`);
@@ -69,13 +70,15 @@ function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSiz
       backup,
       replaced,
       transfer,
+      lastUsed,
+      isMissing,
     }) => {
       const replicaNodes = copy === undefined ? [] : [copy.node];
       const locations = [
-        ...nodes,
+        ...nodes.map((node) => withNote(node, isMissing === true ? "gone" : renderLastUse(lastUsed, node, nowMs))),
         ...removedNodes.map((node) => `${node} (removed)`),
         ...replicaNodes.map((node) => `${node} (${renderReplicaAge(copy, nowMs)})`),
-        ...staleDataNodes.map((node) => `${node} (old copy)`),
+        ...staleDataNodes.map((node) => withNote(node, "old copy", renderLastUse(lastUsed, node, nowMs))),
         ...(transfer === undefined ? [] : [renderTransferTarget(transfer)]),
       ];
       const sizeCells = [...nodes, ...replicaNodes, ...staleDataNodes].map((node) => renderSize(sizes, name, node));
@@ -90,6 +93,25 @@ function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSiz
     },
   );
   return renderTable(["NAME", "DRIVER", "DATA ON", "SIZE", "SERVICES", "LAST BACKUP"], rows);
+}
+
+function withNote(node: string, ...notes: readonly (string | undefined)[]): string {
+  const text = notes.filter((note) => note !== undefined).join(", ");
+  return text === "" ? node : `${node} (${text})`;
+}
+
+function renderLastUse(lastUsed: VolumeView["lastUsed"], node: string, nowMs: number): string | undefined {
+  const at = lastUsed?.find((entry) => entry.node === node)?.at;
+  return at === undefined ? undefined : `used ${formatAge(at, nowMs)} ago`;
+}
+
+function renderWarnings({ name, hold, isMissing, nodes, noCopyReason, copy }: VolumeView): readonly string[] {
+  const copyState = copy === undefined ? "has no second copy" : `cannot use its second copy on ${copy.node}`;
+  return [
+    ...(hold === undefined ? [] : [`no new task gets ${name}: ${hold.reason}\n  ${hold.hint}`]),
+    ...(isMissing === true ? [`${name} is gone from ${nodes.join()}: davit status shows how to get it back`] : []),
+    ...(noCopyReason === undefined ? [] : [`${name} ${copyState}: ${noCopyReason}`]),
+  ];
 }
 
 function renderTransferTarget({ from, to, message }: NonNullable<VolumeView["transfer"]>): string {
@@ -167,14 +189,17 @@ type PruneSelection = Readonly<Record<"unused" | "withStaleData" | "kept", reado
 
 /**
  * Selects the data to prune. `kept` are the volumes whose stale data (`oldOn`) and replaced data must not be deleted,
- * because their current data is on unreachable nodes.
+ * because their current data is unreachable, gone or in doubt.
  */
 function selectForPrune(volumes: readonly VolumeView[], all: boolean, downNodes: readonly string[]): PruneSelection {
   const candidates = volumes.filter(
-    ({ services = [], external, replaced }) => (all || replaced !== undefined) && services.length === 0 && !external,
+    ({ services = [], external, replaced, hold }) =>
+      (all || replaced !== undefined) && services.length === 0 && !external && hold === undefined,
   );
-  const isOutOfReach = ({ nodes, removedNodes = [] }: VolumeView): boolean =>
-    nodes.length + removedNodes.length > 0 && nodes.every((node) => downNodes.includes(node));
+  const isOutOfReach = ({ nodes, removedNodes = [], hold, isMissing }: VolumeView): boolean =>
+    hold !== undefined ||
+    isMissing === true ||
+    (nodes.length + removedNodes.length > 0 && nodes.every((node) => downNodes.includes(node)));
   const hasOldData = ({ name, oldOn }: VolumeView): boolean =>
     oldOn !== undefined || candidates.some(({ replaced }) => replaced?.volume === name);
   const remaining = volumes.filter((volume) => !candidates.includes(volume));
@@ -184,6 +209,14 @@ function selectForPrune(volumes: readonly VolumeView[], all: boolean, downNodes:
     withStaleData: remaining.filter((volume) => volume.oldOn !== undefined && !kept.includes(volume)),
     kept,
   };
+}
+
+function describeKeptData({ name, nodes, removedNodes = [], hold, isMissing }: VolumeView): string {
+  const prefix = `keeping the old data of ${name}`;
+  if (hold !== undefined) return `${prefix}: ${hold.reason}\n  ${hold.hint}`;
+  const location = [...nodes, ...removedNodes].join(", ");
+  const cause = isMissing === true ? `is gone from ${location}` : `is on ${location}, which does not answer`;
+  return `${prefix}: its current data ${cause}, so the old data may be all that is left\n  to use an old copy: davit volume use ${name} --node NODE`;
 }
 
 /** davit volume prune */
@@ -208,23 +241,20 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
     const nodeViews = await client("GET /v1/nodes");
     const downNodes = nodeViews.filter(({ presence }) => presence !== "ready").map(({ name }) => name);
     const { unused, withStaleData, kept } = selectForPrune(volumes, all, downNodes);
-    for (const { name, nodes, removedNodes = [] } of kept)
-      printInfo(
-        this,
-        `keeping the old data of ${name}: its current data is on ${[...nodes, ...removedNodes].join(", ")}, which does not answer, so the old data may be all that is left\n  to use an old copy: davit volume forget ${name} --node NODE`,
-      );
+    for (const volume of kept) printInfo(this, describeKeptData(volume));
     if (unused.length + withStaleData.length === 0) return printResult(this, "there is nothing to delete");
     const sizes = await listIfSupported(client("GET /v1/volume-sizes"));
-    for (const { name, oldOn = [] } of withStaleData)
+    for (const { name, oldOn = [], lastUsed } of withStaleData)
       for (const node of oldOn) {
         const note = downNodes.includes(node)
           ? " (the node is down; the copy may have writes that no other node has)"
           : "";
-        printResult(this, `old copy of ${name} on ${node}: ${renderSize(sizes, name, node)}${note}`);
+        const size = withNote(renderSize(sizes, name, node), renderLastUse(lastUsed, node, this.nowMs()));
+        printResult(this, `old copy of ${name} on ${node}: ${size}${note}`);
       }
-    for (const { name, nodes } of unused) {
+    for (const { name, nodes, replaced } of unused) {
       const locations = nodes.map((node) => `${renderSize(sizes, name, node)} on ${node}`);
-      printResult(this, `volume ${name}: ${locations.join(", ") || "no data"}`);
+      printResult(this, `volume ${name}: ${withNote(locations.join(", ") || "no data", replaced && `replaced ${formatAge(replaced.at, this.nowMs())} ago`)}`);
     }
     if (
       !yes &&
@@ -244,9 +274,9 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
  */
 const volumeForget = buildCommand<{ readonly node?: string }, [string], CliContext>({
   docs: {
-    brief: "start the services of a volume without its data, or with the data on another node",
+    brief: "start the services of a volume without its data",
     fullDescription:
-      "Use it if the node with the data does not come back. The services of the volume start on another node, with an EMPTY volume. With --node, they start on that node, with the data that it already has under the volume's name. The old data stays on its host, and is used again only if you name that node.",
+      "Use it if the node with the data does not come back. The services of the volume start on another node, with an EMPTY volume. With --node, they start on that node, with any data that it already has under the volume's name. The old data and the second copy stay on their hosts: davit volume use brings them back.",
   },
   parameters: {
     positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
@@ -268,6 +298,11 @@ const volumeForget = buildCommand<{ readonly node?: string }, [string], CliConte
       ref,
       body: node === undefined ? {} : { node },
     });
+    if (before.copy?.at !== undefined && before.copy.node !== node)
+      printInfo(
+        this,
+        `${name} has a second copy on ${before.copy.node}, ${formatAge(before.copy.at, this.nowMs())} old, which davit keeps. To use it instead: davit volume use ${name} --node ${before.copy.node}`,
+      );
     for (const target of nodes) warnIfNoKnownData(this, before, deletions, target);
     printResult(
       this,
@@ -294,7 +329,7 @@ function warnIfNoKnownData(
   const wayBack =
     previous === undefined
       ? ""
-      : `\n  to go back, stop its services and run: davit volume forget ${name} --node ${previous}`;
+      : `\n  to go back: davit volume use ${name} --node ${previous}`;
   printInfo(
     context,
     `warning: davit knows of no data of ${name} on ${target}: unless you have put some there, the volume is EMPTY${wayBack}`,
@@ -340,7 +375,7 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
   docs: {
     brief: "start the services of a volume from its second copy, because its node is lost",
     fullDescription:
-      "For volumes with x-davit.copies: 2. Shows the age of the copy and asks for confirmation. Data written later stays on the lost node as an old copy, which is not used again unless you name that node in davit volume forget.",
+      "For volumes with x-davit.copies: 2. Shows the age of the copy and asks for confirmation. Data written later stays on the lost node as an old copy, which is not used again unless you name that node in davit volume use. The command also works if the data was deleted from its node.",
   },
   parameters: {
     positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
@@ -349,15 +384,15 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
   },
   async func({ yes }, ref) {
     const client = await this.client();
-    const { id, name, copy: replica, nodes, removedNodes = [] } = await client("GET /v1/volumes/{ref}", { ref });
+    const { id, name, copy: replica, nodes, removedNodes = [], isMissing } = await client("GET /v1/volumes/{ref}", { ref });
     if (replica?.at !== undefined) {
       const age = formatAge(replica.at, this.nowMs());
       const source = [...nodes, ...removedNodes].join() || "the node that had the data";
       printInfo(
         this,
-        `the copy of ${name} on ${replica.node} is ${age} old: what was written later is only on ${source}`,
+        `the copy of ${name} on ${replica.node} is ${age} old: what was written later is ${isMissing === true ? "lost" : `only on ${source}`}`,
       );
-      if (!yes && this.canPrompt && !(await askYesNo(this, "Use the copy?")))
+      if (!yes && !(await askConfirmation(this, "Use the copy?", "run the command again with --yes")))
         return printInfo(this, "nothing was changed");
     }
     const withCopy = (await client("GET /v1/volumes")).filter((other) => other.copy !== undefined && other.id !== id);
@@ -380,6 +415,7 @@ export const VOLUME_COMMANDS: Commands = {
   import: volumeImport,
   move: volumeMove,
   promote: volumePromote,
+  use: volumeUse,
   forget: volumeForget,
   backup: volumeBackup,
   snapshots: volumeSnapshots,

@@ -14,6 +14,7 @@ import { ID_BYTES, idFromBytes, idSourceFrom, type NodeId } from "../../core/mod
 import type { EpochChain } from "../../core/model/lease.ts";
 import type { State } from "../../core/model/world.ts";
 import { type Adoption, adopt } from "../../core/restore/adopt.ts";
+import { holdVolumes } from "../../core/restore/hold-volumes.ts";
 import { overwriteError } from "../../core/restore/overwrite-check.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Hasher } from "../../ports/hasher.ts";
@@ -237,7 +238,8 @@ function adoptionOf(
     results.flatMap(({ node, report }) => (report === undefined ? [] : [[node.id, report] as const])),
   );
   const newId = idSourceFrom(idFromBytes(random.bytes(ID_BYTES)));
-  return adopt(state, reports, { nowMs: clock.nowMs(), newId, hash: (text) => hasher.hash(text) });
+  const adoption = adopt(state, reports, { nowMs: clock.nowMs(), newId, hash: (text) => hasher.hash(text) });
+  return holdVolumes(state, reports, adoption);
 }
 
 /**

@@ -13,13 +13,18 @@ import {
   type ReplicaStage,
 } from "../../core/commands/volumes/volume-replicas.ts";
 import { volumeReplicaOf } from "../../core/facts/volume-replicas.ts";
+import type { DataHistory } from "../../core/model/data-history.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import type { VolumeReplica } from "../../core/model/volume-replica.ts";
 import type { State, World } from "../../core/model/world.ts";
+import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../core/protocol/agent-features.ts";
+import { lostReplicaVolumes } from "../../core/volume-history/review-inventories.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
+import { activateReplica, sourceHistory } from "./activation.ts";
 import type { VolumeReplicaClient } from "./volume-replica-client.ts";
+import type { VolumeStoreClient } from "./volume-store-client.ts";
 
 const CHECK_INTERVAL_MS = 2_000;
 /**
@@ -31,6 +36,7 @@ const SHORT_PASS_MS = 2_000;
 
 export type VolumeReplicaControllerInput = {
   readonly hosts: VolumeReplicaClient;
+  readonly store: VolumeStoreClient;
 };
 
 export class VolumeReplicaController extends Controller {
@@ -58,12 +64,9 @@ export class VolumeReplicaController extends Controller {
   }
 
   #startJob(world: World, replica: VolumeReplica): void {
-    const { queue, clock, worldOf } = this.context;
+    const { clock } = this.context;
     if (shouldAutoPromote(world, replica, clock.nowMs()))
-      return this.jobs.run(`promote ${replica.id}`, async () => {
-        await queue.commit(autoPromote(replica.id, worldOf, clock.nowMs()));
-        return undefined;
-      });
+      return this.jobs.run(`promote ${replica.id}`, () => this.#autoPromote(replica));
     const stage = replicaStage(world, replica, clock.nowMs());
     const sourceNodeId = stage.kind === "copy" ? stage.from : undefined;
     if (stage.kind === "wait" || (sourceNodeId !== undefined && this.#busySourceNodes.has(sourceNodeId))) return;
@@ -114,14 +117,8 @@ export class VolumeReplicaController extends Controller {
     if (to === undefined || stage.kind === "wait") return undefined;
     try {
       const from = stage.kind === "copy" ? state.node.get(stage.from) : undefined;
-      const atMs = stage.kind === "place" ? stage.atMs : from && (await this.#sync(from, to, volumes));
-      if (atMs === undefined) return undefined;
-      // Once this is committed, the new data is the valid replica, even if the coordinator exits now.
-      await queue.commit(recordReplicaStaged(replica, atMs));
-      for (const volume of volumes) {
-        const replaces = state.volumePin.get(volume.id)?.old?.includes(to.id) === true;
-        await this.#input.hosts.activate(to, volume, { transferId: `${replica.id}/${atMs}`, replaces });
-      }
+      if (from !== undefined) await this.#stage(replica, from, to, volumes);
+      await this.#activate(replica, to, volumes);
       await queue.commit(recordReplicaSynced(replica, clock.nowMs()));
       return undefined;
     } catch (error) {
@@ -130,6 +127,55 @@ export class VolumeReplicaController extends Controller {
       await queue.commit(recordReplicaFailure(replica, reason));
       return { reason };
     }
+  }
+
+  /** Syncs the current data into staging volumes, and records that. */
+  async #stage(replica: VolumeReplica, from: Node, to: Node, volumes: readonly Volume[]): Promise<void> {
+    const { queue } = this.context;
+    const before = await this.#sourceHistories(from, to, volumes);
+    const atMs = await this.#sync(from, to, volumes);
+    const histories = await this.#sourceHistories(from, to, volumes);
+    if (histories?.some(({ dataId }, index) => dataId !== before?.[index]?.dataId) === true)
+      throw new Error("its data was replaced during the sync");
+    // Once this is committed, the new data is the valid replica, even if the coordinator exits now.
+    await queue.commit(recordReplicaStaged(replica, atMs, histories));
+  }
+
+  /** Returns undefined if one of the agents is too old to record histories. */
+  async #sourceHistories(
+    from: Node,
+    to: Node,
+    volumes: readonly Volume[],
+  ): Promise<readonly DataHistory[] | undefined> {
+    const { state } = this.context.queue;
+    if ([from, to].some(({ id }) => (state.nodeStatus.get(id)?.protocol ?? 1) < FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS))
+      return undefined;
+    return await Promise.all(volumes.map((volume) => sourceHistory(this.#input.store, state, from, volume)));
+  }
+
+  /** Does nothing if a promotion or a user's choice has ended the replica during the sync. */
+  async #activate({ id }: VolumeReplica, to: Node, volumes: readonly Volume[]): Promise<void> {
+    const { state } = this.context.queue;
+    const { nodeId, arrivedAtMs: copiedAtMs, stagedHistories } = state.volumeCopy.get(id) ?? {};
+    if (nodeId !== to.id || copiedAtMs === undefined) return;
+    for (const volume of volumes) {
+      const source = stagedHistories?.find((history) => history.volume === volume.name);
+      const replaces = state.volumePin.get(volume.id)?.old?.includes(to.id) === true;
+      await (source === undefined
+        ? this.#input.hosts.activate(to, volume, { transferId: `${id}/${copiedAtMs}`, replaces })
+        : activateReplica(this.#input.store, state, { volume, to }, { kind: "copy", source, copiedAtMs }));
+    }
+  }
+
+  /** Promotes the replica, unless it was deleted from its node since the last inventory. */
+  async #autoPromote(replica: VolumeReplica): Promise<Retry | undefined> {
+    const { queue, clock, worldOf } = this.context;
+    const node = queue.state.node.get(replica.nodeId);
+    const inventory = node && (await this.#input.store.list(node));
+    const [lost] = lostReplicaVolumes(queue.state, replica, (name) => inventory?.has(name) === false);
+    if (lost !== undefined) return { reason: `${node?.name} no longer has the second copy of ${lost}` };
+    await queue.commit(autoPromote(replica.id, worldOf, clock.nowMs()));
+    return undefined;
   }
 
   /** Syncs the volumes to the replica's node, and returns the time of the snapshot. */

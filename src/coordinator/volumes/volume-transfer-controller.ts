@@ -2,7 +2,6 @@
 // once they have stopped. "release" restarts them on the old node, and "end" cancels the transfer. Each stage is
 // derived from the state and can safely be repeated, so a transfer continues after a coordinator restart.
 
-import { replacedDataName } from "../../core/commands/volumes/replaced-data.ts";
 import {
   endTransfer,
   beginCutover,
@@ -16,9 +15,10 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import type { VolumeTransfer } from "../../core/model/volume-transfer.ts";
 import type { State } from "../../core/model/world.ts";
-import { INCOMING_DATA_MISSING_MESSAGE } from "./legacy/volume-scripts.ts";
+import { STAGED_DATA_MISSING_MESSAGE } from "../../core/protocol/volume-store-calls.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
+import { activateTransfer, type ActivationStore } from "./activation.ts";
 import type { VolumeClient } from "./volume-client.ts";
 
 /**
@@ -29,7 +29,8 @@ const MAX_PASSES = 4;
 const SHORT_PASS_MS = 5_000;
 
 export type VolumeTransferControllerInput = {
-  readonly hosts: Pick<VolumeClient, "checkMove" | "copy" | "activate" | "discard" | "cleanUpSource">;
+  readonly hosts: Pick<VolumeClient, "checkMove" | "copy" | "discard" | "cleanUpSource">;
+  readonly store: ActivationStore;
 };
 
 export class VolumeTransferController extends Controller {
@@ -98,7 +99,7 @@ export class VolumeTransferController extends Controller {
     } catch (error) {
       const reason = reasonOf(error);
       log.warn("a volume transfer failed", { transfer: id, reason });
-      const isDataLost = transfer.from === undefined && reason.includes(INCOMING_DATA_MISSING_MESSAGE);
+      const isDataLost = transfer.from === undefined && reason.includes(STAGED_DATA_MISSING_MESSAGE);
       await queue.commit(isDataLost ? endTransfer(id, reason) : recordTransferFailure(id, reason));
       return queue.state.volumeTransfer.has(id) ? { reason } : undefined;
     }
@@ -122,17 +123,8 @@ export class VolumeTransferController extends Controller {
       await queue.commit(conflict === undefined ? beginCutover(id, worldOf, clock.nowMs()) : endTransfer(id, conflict));
     } else {
       if (from !== undefined) for (const volume of volumes) await hosts.copy(from, to, volume, true);
-      let hasSavedReplacedData = false;
-      for (const volume of volumes) {
-        // Only an import or restore saves the replaced data. A move replaces just a stale version of the same data.
-        const keepAs = from === undefined ? replacedDataName(volume, transfer) : undefined;
-        hasSavedReplacedData = await hosts.activate(to, volume, {
-          transferId: id,
-          replaces: hasData(state, volume, to),
-          keepAs,
-        });
-      }
-      await queue.commit(completeTransfer(id, hasSavedReplacedData));
+      const keptNames = await activateTransfer(this.#input.store, queue.state, transfer, clock.nowMs());
+      await queue.commit(completeTransfer(id, keptNames));
     }
   }
 

@@ -234,7 +234,8 @@ function volumesOf(state: State, nodeId: NodeId, slot: number, template: TaskTem
   const volumes: VolumeAssignment[] = [];
   for (const volume of state.volume.values()) {
     if (!names.has(volume.name)) continue;
-    const mustExist = volume.external || (state.volumePin.get(volume.id)?.madeOn ?? []).includes(nodeId);
+    const { madeOn = [], nodeIds = [], lineage } = state.volumePin.get(volume.id) ?? {};
+    const mustExist = volume.external || madeOn.includes(nodeId);
     const parts = volume.folder?.parts;
     volumes.push({
       name: volume.name,
@@ -244,6 +245,7 @@ function volumesOf(state: State, nodeId: NodeId, slot: number, template: TaskTem
       external: volume.external,
       mustExist,
       ...(mustExist || parts === undefined ? {} : { parts }),
+      ...(lineage !== undefined && nodeIds.includes(nodeId) ? { lineage } : {}),
     });
   }
   return volumes.sort((a, b) => (a.name < b.name ? -1 : 1));

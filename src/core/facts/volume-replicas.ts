@@ -6,6 +6,9 @@ import type { Volume } from "../model/records.ts";
 import type { VolumeReplica } from "../model/volume-replica.ts";
 import type { State } from "../model/world.ts";
 
+/** Why davit does not choose a node with stale data for a move or a replica. */
+export const OLD_COPY_REASON = "it has an old copy, which davit volume prune deletes";
+
 /** Returns the volume replica that includes this volume. */
 export function volumeReplicaOf({ volumeCopy: replicaRecords }: State, id: VolumeId): VolumeReplica | undefined {
   if (replicaRecords.size === 0) return undefined;

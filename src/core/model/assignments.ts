@@ -1,6 +1,7 @@
 // Defines assignments: the document that lists the tasks that a node must run. It consists of sections with a content
 // hash each, so that only changed sections are sent. The agent stores it on disk before acting on it. Pure.
 
+import type { Lineage } from "./data-history.ts";
 import type { NodeId, ServiceId, TaskId } from "./ids.ts";
 import type { DesiredState, HostPort, TaskStatus } from "./records.ts";
 import type { ContainerSpec, HealthSpec, HealthTimingField, ResourceSpec, RestartPolicy } from "./service-spec.ts";
@@ -78,6 +79,8 @@ export type VolumeAssignment = {
   readonly mustExist: boolean;
   /** The initial contents of a new volume, as the parts of a `FolderMount`. If absent, it starts empty. */
   readonly parts?: readonly string[];
+  /** The generation of the data that the task must get. The agent compares it with the data's history. */
+  readonly lineage?: Lineage;
 };
 
 /** The settings of the node itself. One section, with the key "node". */

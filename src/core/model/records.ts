@@ -30,7 +30,7 @@ import type {
 } from "./service-spec.ts";
 import type { VolumeBackup } from "./volume-backup.ts";
 import type { VolumeReplica } from "./volume-replica.ts";
-import type { VolumePin } from "./volume-pin.ts";
+import type { UncheckedHost, VolumePin } from "./volume-pin.ts";
 import type { VolumeTransfer } from "./volume-transfer.ts";
 
 export type Cluster = {
@@ -52,6 +52,9 @@ export type Cluster = {
    * after each jump of the wall clock.
    */
   readonly clock?: { readonly bootId: string; readonly wallMs: WallMs; readonly bootMs: number };
+  /** Set after a restore, until all nodes have reported their volumes: the names of those that have not. */
+  readonly awaitedNodes?: readonly string[];
+  readonly uncheckedHosts?: readonly UncheckedHost[];
 };
 
 export const DEFAULT_MESH_PORT = 51_820;

@@ -1,6 +1,7 @@
 // Defines the record of a volume replica, which holds the data of volumes on a second node, and its default sync
 // interval. Data only.
 
+import type { DataHistory } from "./data-history.ts";
 import type { NodeId, VolumeId, WallMs } from "./ids.ts";
 
 export const DEFAULT_REPLICA_SYNC_INTERVAL_MS = 300_000;
@@ -19,6 +20,8 @@ export type VolumeReplica = {
   readonly atMs?: WallMs;
   /** The time of a newer snapshot that has arrived and is replacing the current one. */
   readonly arrivedAtMs?: WallMs;
+  /** The histories that the sources had at `arrivedAtMs`, in the order of `volumeIds`. Agents of 0.2.0 have none. */
+  readonly stagedHistories?: readonly DataHistory[];
   /** When the last sync ended. */
   readonly doneAtMs?: WallMs;
   /**
@@ -26,6 +29,11 @@ export type VolumeReplica = {
    * immediately.
    */
   readonly hasEmptyVolumes?: true;
+  /**
+   * Set if a user has given up the data that the replica was made from. It is not synced any more. It can be promoted
+   * until a task has created new data, and then becomes stale data.
+   */
+  readonly isAbandoned?: true;
   /** The error of the last attempt. */
   readonly failure?: string;
 };

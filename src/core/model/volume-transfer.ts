@@ -13,6 +13,8 @@ export type VolumeTransfer = {
   /** The source node. Absent if a user uploaded the data, which is then already complete on the node `to`. */
   readonly from?: NodeId;
   readonly to: NodeId;
+  /** Set if replaced data is brought back: the name of the volume on the node `to` that holds it. */
+  readonly sourceVolume?: string;
   readonly startedAtMs: number;
   /**
    * Set while the volumes are locked: no task may use them until the data is in place. Before that, their services keep

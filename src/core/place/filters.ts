@@ -4,6 +4,7 @@
 // (ranking.ts). Pure.
 
 import { engineCondition } from "../facts/nodes.ts";
+import { volumeHold } from "../facts/volume-holds.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
 import type { World } from "../model/world.ts";
@@ -98,7 +99,7 @@ function checkEngine({ world }: SchedulingContext, { node }: NodeUsage): FilterF
  * each node.
  */
 function checkVolumes(
-  { request, pins, deletions, volumeLocks }: SchedulingContext,
+  { world, request, pins, deletions, volumeLocks }: SchedulingContext,
   { node }: NodeUsage,
 ): FilterFailure | undefined {
   const lockedVolume = volumeLocks.find(({ nodeIds }) => nodeIds.includes(node.id));
@@ -114,6 +115,8 @@ function checkVolumes(
     );
   if (request.mode.kind === "global" || request.mode.kind === "global-job") return undefined;
   for (const { volume, nodeIds, staleNodeIds: old } of pins) {
+    if (volumeHold(world.state, volume) !== undefined)
+      return failure(`waits for data of volume ${volume.name}`, `wait for data of volume ${volume.name}`);
     if (nodeIds.length === 0 && old.includes(node.id))
       return failure(`has an old copy of volume ${volume.name}`, `have an old copy of volume ${volume.name}`);
     if (nodeIds.length === 0 || nodeIds.includes(node.id)) continue;

@@ -3,6 +3,7 @@
 // little more than a thousand single-node checks. Pure.
 
 import { engineCondition } from "../facts/nodes.ts";
+import { volumeHold } from "../facts/volume-holds.ts";
 import { lockedVolumes } from "../facts/volume-transfers.ts";
 import type { NodeId } from "../model/ids.ts";
 import { LEASE_MS } from "../model/lease.ts";
@@ -250,6 +251,8 @@ export function unavailableVolumeReason(
   const lockedVolume = lockedVolumes(world.state).find(({ volume }) => names.includes(volume));
   if (lockedVolume !== undefined) return lockedVolume.reason;
   for (const { volume, nodeIds } of cluster.pinsOf(names)) {
+    const hold = volumeHold(world.state, volume);
+    if (hold !== undefined) return `volume ${volume.name}: ${hold.reason}`;
     if (nodeIds.length === 0) continue;
     const nodes = nodeIds.flatMap((id) => world.state.node.get(id) ?? []);
     if (nodes.length === 0) return `volume ${volume.name}: ${describeDataOnRemovedNodes(world, volume.name, nodeIds)}`;

@@ -18,12 +18,12 @@ export function bestNodeFor(
   nowMs: number,
   volumeIds: readonly VolumeId[],
   from: NodeId,
-  isExcluded: (id: NodeId) => boolean = () => false,
+  exclusionOf: (id: NodeId) => string | undefined = () => undefined,
 ): { readonly nodeId: NodeId } | { readonly reason: string } {
   const reasons: string[] = [];
   for (const { id, name } of nodesByRank(world, nowMs, volumeIds)) {
-    if (id === from || isExcluded(id)) continue;
-    const problem = targetNodeProblem(world, nowMs, volumeIds, id);
+    if (id === from) continue;
+    const problem = targetNodeProblem(world, nowMs, volumeIds, id) ?? exclusionOf(id);
     if (problem === undefined) return { nodeId: id };
     reasons.push(`${name}: ${problem}`);
   }

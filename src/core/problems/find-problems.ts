@@ -42,7 +42,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
     ...views.jobs.flatMap((job) =>
       jobProblems(job, tasksByService.get(job.id) ?? [], runsByJob.get(job.id) ?? [], views.dataHintOf),
     ),
-    ...views.volumes.flatMap(volumeProblems),
+    ...views.volumes.flatMap((volume) => volumeProblems(volume, nowMs)),
     ...views.volumeDeletions.flatMap((deletion) => deletionProblems(deletion, views.volumes)),
     ...views.certificates.flatMap((certificate) => certificateProblems(certificate, nowMs)),
     ...views.controllers.flatMap(controllerProblems),

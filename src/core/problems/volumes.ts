@@ -4,13 +4,14 @@
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
 import { DAMAGE_ADVICE, isCurrentFailure, isRepositoryDamage } from "../facts/volume-backups.ts";
+import { recoveryAdvice } from "./data-advice.ts";
 import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
 const OPERATION_NOUNS = { backup: "backup", verify: "trial restore", restore: "restore" } as const;
 
-export function volumeProblems(volume: VolumeView): readonly ClusterProblem[] {
+export function volumeProblems(volume: VolumeView, nowMs: number): readonly ClusterProblem[] {
   const subject = subjectOf("volume", volume);
-  return [removedNodeProblem(volume), moveProblem(volume), replicaProblem(volume), ...backupProblems(volume)]
+  return [holdProblem(volume), missingDataProblem(volume, nowMs), removedNodeProblem(volume, nowMs), unplacedReplicaProblem(volume), moveProblem(volume), replicaProblem(volume), ...backupProblems(volume)]
     .filter((details) => details !== undefined)
     .map((details) => problemOf(subject, details, "operation" in details ? details.operation : undefined));
 }
@@ -38,16 +39,49 @@ export function deletionProblems(
   });
 }
 
-function removedNodeProblem({ name, copy: replica, removedNodes: nodes = [] }: VolumeView): ProblemDetails | undefined {
+function holdProblem({ hold }: VolumeView): ProblemDetails | undefined {
+  if (hold === undefined) return undefined;
+  return {
+    kind: "volume_on_hold",
+    severity: "error",
+    summary: "is not given to new tasks",
+    reason: hold.reason,
+    remedy: `${hold.hint.charAt(0).toUpperCase()}${hold.hint.slice(1)}.`,
+  };
+}
+
+function missingDataProblem(volume: VolumeView, nowMs: number): ProblemDetails | undefined {
+  const [node] = volume.nodes;
+  if (volume.isMissing !== true || node === undefined) return undefined;
+  return {
+    kind: "volume_data_missing",
+    severity: "error",
+    summary: `is gone from ${node}`,
+    reason: "it was deleted outside davit, for example with docker volume prune",
+    remedy: `To go on, ${recoveryAdvice(volume, nowMs, node)}.`,
+  };
+}
+
+function unplacedReplicaProblem({ copy: replica, noCopyReason }: VolumeView): ProblemDetails | undefined {
+  if (noCopyReason === undefined) return undefined;
+  return {
+    kind: "volume_copy_unplaced",
+    severity: "warning",
+    summary: replica === undefined ? "has no second copy" : `cannot use its second copy on ${replica.node}`,
+    reason: noCopyReason,
+    remedy: "Provide another node on which its services can run, or remove x-davit.copies.",
+  };
+}
+
+function removedNodeProblem(volume: VolumeView, nowMs: number): ProblemDetails | undefined {
+  const { removedNodes: nodes = [] } = volume;
   if (nodes.length === 0) return undefined;
-  const promoteHint =
-    replica?.at === undefined ? "" : ` To use its second copy on ${replica.node}, run davit volume promote ${name}.`;
   return {
     kind: "volume_node_removed",
     severity: "warning",
     summary: "has data on a removed node",
     reason: `its data is on ${nodes.join(", ")}, which ${nodes.length === 1 ? "was" : "were"} removed`,
-    remedy: `To use the data, add the host again with davit node add.${promoteHint} To give it up, run davit volume forget ${name}.`,
+    remedy: `To use the data, add the host again with davit node add. If it is gone for good, ${recoveryAdvice(volume, nowMs)}.`,
     nodes,
   };
 }

@@ -3,9 +3,16 @@
 // optional fields, and never change existing ones.
 
 import type { PeerMeasurement } from "../mesh/evaluate-peer.ts";
+import type { DataHistory } from "../model/data-history.ts";
 import type { NodeTrafficStats } from "../model/traffic-stats.ts";
 import type { UsageReading } from "../model/usage-counters.ts";
 import type { ImageOffer, KeepImagesResponse, KeepImagesRequest, ImageOfferResponse } from "./image-calls.ts";
+import type {
+  ActivateRequest,
+  ActivateResponse,
+  AssignRoleRequest,
+  ListVolumesResponse,
+} from "./volume-store-calls.ts";
 
 /** The permission scopes of tokens. Each endpoint requires one of them. */
 export type AgentScope = "agent:logs" | "agent:exec" | "agent:observe" | "agent:host";
@@ -63,6 +70,9 @@ type Messages = {
   hostStream: { request: { query: Pick<ExecQuery, "argv"> }; frames: true };
   /** See volume-operations.ts. */
   volumeOperation: { request: { query: { readonly name: string } }; frames: true };
+  listVolumes: { request: object; json: ListVolumesResponse };
+  assignVolumeRole: { request: { json: AssignRoleRequest }; json: DataHistory };
+  activateVolume: { request: { json: ActivateRequest }; json: ActivateResponse };
   offerImage: { request: { json: ImageOffer }; json: ImageOfferResponse };
   /** The body is a compressed image archive. */
   loadImage: { request: { query: { readonly reference: string }; bytes: ByteStream }; json: Record<string, never> };
@@ -107,6 +117,9 @@ export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   hostCommand: { method: "POST", path: "/v1/host/command", scope: "agent:host" },
   hostStream: { method: "POST", path: "/v1/host/stream", scope: "agent:host" },
   volumeOperation: { method: "POST", path: "/v1/volumes/operation", scope: "agent:host" },
+  listVolumes: { method: "GET", path: "/v1/volumes", scope: "agent:observe" },
+  assignVolumeRole: { method: "POST", path: "/v1/volumes/role", scope: "agent:host" },
+  activateVolume: { method: "POST", path: "/v1/volumes/activate", scope: "agent:host" },
   offerImage: { method: "POST", path: "/v1/images/offer", scope: "agent:host" },
   loadImage: { method: "POST", path: "/v1/images/load", scope: "agent:host" },
   keepImages: { method: "POST", path: "/v1/images/keep", scope: "agent:host" },

@@ -14,6 +14,7 @@ import type { VolumeReplica } from "../../../src/core/model/volume-replica.ts";
 import type { State, World } from "../../../src/core/model/world.ts";
 import { Shop } from "../../core/commands/shop-with-data.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
+import { agreeableStore } from "../../fakes/volume-store-client.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
 
 /**
@@ -33,6 +34,15 @@ class Hosts {
 
   constructor(call: (what: string) => Promise<void>) {
     this.#call = call;
+  }
+
+  async activate(): Promise<void> {
+    if (this.staged !== undefined) {
+      expect(this.staged.isMixed, "only a copy of one moment takes the earlier one's place").toBe(false);
+      this.copy = this.staged.version;
+      this.staged = undefined;
+    }
+    await this.#call("place");
   }
 
   port(): VolumeReplicaClient {
@@ -55,14 +65,7 @@ class Hosts {
         await this.#call("resume");
       },
       verify: () => this.#call("verify"),
-      activate: async () => {
-        if (this.staged !== undefined) {
-          expect(this.staged.isMixed, "only a copy of one moment takes the earlier one's place").toBe(false);
-          this.copy = this.staged.version;
-          this.staged = undefined;
-        }
-        await this.#call("place");
-      },
+      activate: () => this.activate(),
       discard: async () => void (this.staged = undefined),
     };
   }
@@ -97,7 +100,8 @@ class Scenario {
   }
 
   #start(): VolumeReplicaController {
-    const part = new VolumeReplicaController(this.context, { hosts: this.hosts.port() });
+    const store = agreeableStore(() => this.hosts.activate().then(() => ({})));
+    const part = new VolumeReplicaController(this.context, { hosts: this.hosts.port(), store });
     part.start();
     return part;
   }

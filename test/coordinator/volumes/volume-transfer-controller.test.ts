@@ -8,6 +8,7 @@ import { DavitError } from "../../../src/core/model/errors.ts";
 import type { State, World } from "../../../src/core/model/world.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
+import { agreeableStore } from "../../fakes/volume-store-client.ts";
 import { Shop } from "../../core/commands/shop-with-data.ts";
 
 /**
@@ -60,15 +61,15 @@ class Scenario {
           if (this.failing.copy !== undefined) throw this.failing.copy;
           await call(isLast ? "copy last" : "copy");
         },
-        activate: async (_node, _volume, { keepAs }) => {
-          this.placedAtMs.push(this.clock.bootMs());
-          if (this.failing.place !== undefined) throw this.failing.place;
-          await call("place");
-          return keepAs !== undefined;
-        },
         discard: async () => void (this.hasStagedData = false),
         cleanUpSource: async () => undefined,
       },
+      store: agreeableStore(async (_node, { content, keepAs }) => {
+        this.placedAtMs.push(this.clock.bootMs());
+        if (this.failing.place !== undefined) throw this.failing.place;
+        await call("place");
+        return content.kind === "new" ? { keptAs: keepAs } : {};
+      }),
     });
     part.start();
     return part;

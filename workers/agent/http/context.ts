@@ -7,6 +7,7 @@ import type { EngineVolumes } from "../../../src/ports/engine-volumes.ts";
 import type { AgentCore } from "../agent-core.ts";
 import type { NodeImages } from "../images/node-images.ts";
 import type { VolumeHost } from "../volumes/operation.ts";
+import type { VolumeStore } from "../volumes/store/volume-store.ts";
 
 export type BulkContext = {
   readonly core: AgentCore;
@@ -14,5 +15,6 @@ export type BulkContext = {
   readonly engine: ContainerEngine;
   readonly volumes: EngineVolumes;
   readonly volumeHost: VolumeHost;
+  readonly volumeStore: VolumeStore;
   readonly ingress: { trafficStats(): Promise<NodeTrafficStats> };
 };

@@ -89,6 +89,15 @@ const HANDLERS: {
       await serveVolumeOperation(volumeHost, query.get("name") ?? "", socket, head);
     },
   },
+  listVolumes: { format: "json", handle: async ({ volumeStore }) => ({ volumes: await volumeStore.list() }) },
+  assignVolumeRole: {
+    format: "json",
+    handle: async ({ volumeStore }, { json }) => await volumeStore.assignRole(await json()),
+  },
+  activateVolume: {
+    format: "json",
+    handle: async ({ volumeStore }, { json }) => await volumeStore.activate(await json()),
+  },
   offerImage: { format: "json", handle: async ({ images }, { json }) => await images.offer(await json()) },
   loadImage: {
     format: "json",

@@ -185,7 +185,7 @@ function prepareVolume(input: PlanInput, volume: VolumeAssignment, run: TaskRun)
       if (volume.mustExist) {
         return {
           kind: "rejected",
-          reason: `volume ${name} is gone from ${nodeName}, where its data was: restore it, or start with an empty one: davit volume forget ${name} --node ${nodeName}`,
+          reason: `volume ${name} is gone from ${nodeName}, where its data was: davit status shows how to get it back`,
         };
       }
       // Fetch the volume's initial contents first.

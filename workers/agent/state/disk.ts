@@ -66,7 +66,8 @@ export function createAgentDisk(stateDir: string, runtimeDir: string): AgentDisk
   };
 }
 
-async function readIfExists(path: string): Promise<Buffer | undefined> {
+/** Returns undefined if the file does not exist. */
+export async function readIfExists(path: string): Promise<Buffer | undefined> {
   try {
     return await readFile(path);
   } catch (error) {
@@ -84,7 +85,12 @@ async function listIfExists(path: string): Promise<readonly string[]> {
   }
 }
 
-async function writeDurably(path: string, contents: string | Uint8Array, ownership?: FileOwnership): Promise<void> {
+/** Writes atomically. The file is on disk when this resolves. */
+export async function writeDurably(
+  path: string,
+  contents: string | Uint8Array,
+  ownership?: FileOwnership,
+): Promise<void> {
   await mkdir(dirname(path), { recursive: true, mode: 0o700 });
   const file = await open(`${path}.new`, "w", 0o600);
   try {

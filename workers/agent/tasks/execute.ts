@@ -38,6 +38,8 @@ export type ExecuteContext = {
   readonly connections: ConnectionCounter | undefined;
   /** Recreates a task's secret files on tmpfs, in case the host has rebooted since its container was created. */
   readonly restoreSecrets: (taskId: TaskId) => Promise<void>;
+  /** Rejects if the data of one of the task's volumes is superseded. Otherwise records that the task gets the data. */
+  readonly admitTask: (taskId: TaskId) => Promise<void>;
   /** Returns whether a task may still be started. Check it again after an await. */
   readonly mayStart: (taskId: TaskId) => boolean;
   /** Writes the run records to disk. Called before a container is created, resized or removed. */
@@ -167,6 +169,7 @@ async function runOnContainer(
         if (view.container(operation.containerId)?.state !== "created" || !mayStart(operation.taskId))
           return { ok: true };
       }
+      await context.admitTask(operation.taskId);
       await context.restoreSecrets(operation.taskId);
       await engine.startContainer(operation.containerId);
       await view.inspect(operation.containerId);

@@ -64,6 +64,7 @@ export type ReconcilerContext = {
   readonly leaseLeftMs: (leaseMs: number) => number;
   readonly containerNetwork: ContainerNetwork;
   readonly fetchImage?: ExecuteContext["fetchImage"];
+  readonly admitTask?: ((volumes: TaskAssignment["volumes"]) => Promise<void>) | undefined;
   /** Called when Docker stops responding. No operation is started until `resume`. */
   readonly onEngineLost: (reason: string) => void;
   readonly onStatuses: (changed: readonly TaskStatus[], removed: readonly TaskId[]) => void;
@@ -209,6 +210,7 @@ export class Reconciler {
         fetchConfig: (config) => this.#fetchConfig(config),
         mayStart: (taskId) => this.#mayStart(taskId),
         restoreSecrets: (taskId) => this.#restoreSecrets(taskId),
+        admitTask: (taskId) => this.#admitTask(taskId),
         flush: () => this.#context.runs.flush(),
         onProgress: (pullOperation, text) => log.debug(`${describeOperation(pullOperation)}: ${text}`),
         warn: (text) => log.warn(text, { container: operation.kind === "stop" ? operation.containerId : undefined }),
@@ -226,6 +228,11 @@ export class Reconciler {
     const { assignments, secrets } = this.#context;
     const assignment = assignments.tasks.get(taskId);
     if (assignment !== undefined) await secrets.restore(assignment.container);
+  }
+
+  async #admitTask(taskId: TaskId): Promise<void> {
+    const { assignments, admitTask } = this.#context;
+    await admitTask?.(assignments.tasks.get(taskId)?.volumes ?? []);
   }
 
   #mayStart(taskId: TaskId): boolean {

@@ -3,6 +3,8 @@
 import { uncopyableReason } from "../../facts/volume-transfers.ts";
 import type { StackSpec } from "../../model/service-spec.ts";
 import { DEFAULT_REPLICA_SYNC_INTERVAL_MS } from "../../model/volume-replica.ts";
+import type { State } from "../../model/world.ts";
+import { meetsConstraint, runsPlatform } from "../../place/constraint.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 /** The minimum interval between syncs. Each sync scans all files of the volume on both nodes. */
@@ -29,5 +31,30 @@ export function validateVolumeReplicas({ services, volumes }: StackSpec): readon
         ? [validationError(where, "x-davit.copy_every is too short: the minimum is 1m")]
         : []),
     ];
+  });
+}
+
+/** Warns about volumes that ask for a replica although their services can run on only one node. */
+export function volumeReplicaWarnings(state: State, { services, volumes }: StackSpec): readonly string[] {
+  return volumes.flatMap(({ name, copy: settings }) => {
+    if (settings === undefined || state.node.size === 0) return [];
+    const users = services.filter(({ template }) =>
+      template.container.mounts.some((mount) => mount.kind === "volume" && mount.volume === name),
+    );
+    const suitableNodes = [...state.node.values()].filter((node) => {
+      const status = state.nodeStatus.get(node.id);
+      const isActive = node.availability === "active" && node.confirmedDeadAtMs === undefined;
+      return (
+        isActive &&
+        users.every(
+          ({ template: { placement } }) =>
+            runsPlatform(placement.platforms, status) &&
+            placement.constraints.every((constraint) => meetsConstraint(constraint, node, status)),
+        )
+      );
+    });
+    if (suitableNodes.length > 1) return [];
+    const userNames = users.map((user) => user.name).join(", ") || "its services";
+    return [`volume ${name} gets no second copy: fewer than two active nodes can run ${userNames}`];
   });
 }

@@ -3,6 +3,7 @@
 import { declaredName, volumesWithData } from "../../facts/per-replica-volumes.ts";
 import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
+import { volumeReplicaWarnings } from "../checks/check-volume-replicas.ts";
 import { placementWarnings } from "../checks/placement-warnings.ts";
 import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
@@ -18,6 +19,7 @@ export function deployWarnings(state: State, spec: StackSpec): readonly string[]
   );
   return [
     ...orphanedVolumes.map((volume) => `volume ${volume.name} is no longer in the stack; its data stays`),
+    ...volumeReplicaWarnings(state, spec),
     ...serviceWarnings(state, spec.services),
   ];
 }

@@ -3,6 +3,7 @@
 // volume pin records which nodes hold a volume's data: `madeOn` lists those where the volume was created, and `old`
 // those with stale data. In a pending deletion, `copies` lists the nodes that must still delete the data. Pure.
 
+import { type Lineage, nextLineage } from "../../model/data-history.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { CLEANUP_TIMEOUT_MS, type RemovedNode } from "../../model/host-leftovers.ts";
 import type { Change, Node, SshAddress, Volume } from "../../model/records.ts";
@@ -84,22 +85,36 @@ function removeNodeFromPin(
 }
 
 /** Returns a change that saves a volume pin, or deletes it if it lists no node. */
-export function putPin({
-  id,
-  nodeIds,
-  madeOn: createdOnNodeIds = [],
-  old: staleNodeIds = [],
-  isRenewed,
-}: VolumePin): PinChange {
-  if (nodeIds.length + staleNodeIds.length === 0) return { op: "delete", kind: "volumePin", id };
+export function putPin({ madeOn: createdOnNodeIds = [], old: staleNodeIds = [], ...pin }: VolumePin): PinChange {
+  if (pin.nodeIds.length + staleNodeIds.length === 0 && pin.conflict === undefined)
+    return { op: "delete", kind: "volumePin", id: pin.id };
   const record: VolumePin = {
-    id,
-    nodeIds,
+    ...pin,
     ...(createdOnNodeIds.length === 0 ? {} : { madeOn: createdOnNodeIds }),
     ...(staleNodeIds.length === 0 ? {} : { old: staleNodeIds }),
-    ...(isRenewed === undefined ? {} : { isRenewed }),
   };
   return { op: "put", kind: "volumePin", record };
+}
+
+/**
+ * Starts a new generation of a volume's data on node `to`, or on no node yet. It supersedes the pin's generation and the
+ * `reported` ones, so the data on all other nodes becomes stale.
+ */
+export function repin(
+  { id, nodeIds, madeOn = [], old = [], isRenewed, lineage, conflict, oldUsedAtMs }: VolumePin,
+  to: NodeId | undefined,
+  generation: string,
+  reported: readonly Lineage[] = [],
+): VolumePin & { readonly lineage: Lineage } {
+  const mayHaveData = isRenewed === true || lineage !== undefined ? nodeIds : [];
+  return {
+    id,
+    nodeIds: to === undefined ? [] : [to],
+    old: [...new Set([...madeOn, ...old, ...mayHaveData])].filter((nodeId) => nodeId !== to),
+    isRenewed: true,
+    lineage: nextLineage(generation, lineage, ...reported, ...(conflict?.lineages ?? [])),
+    ...(oldUsedAtMs === undefined ? {} : { oldUsedAtMs }),
+  };
 }
 
 function nodeIdsOf({ nodeIds, madeOn: createdOnNodeIds = [], old: staleNodeIds = [] }: VolumePin): ReadonlySet<NodeId> {

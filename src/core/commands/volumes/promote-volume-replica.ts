@@ -4,6 +4,7 @@
 
 import { isLost } from "../../facts/nodes.ts";
 import { formatSpan } from "../../facts/rollouts.ts";
+import { checkNotOnHold, volumeHold } from "../../facts/volume-holds.ts";
 import { volumeReplicaOf, primaryNodeOf, replicationLagMs } from "../../facts/volume-replicas.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { Volume } from "../../model/records.ts";
@@ -12,7 +13,7 @@ import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
 import { type Command, type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
-import { putPin } from "./node-data.ts";
+import { putPin, repin } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { nodeName } from "./volume-deletions.ts";
 import { stopTasksOnOtherNodes } from "./volumes.ts";
@@ -24,13 +25,18 @@ import { stopTasksOnOtherNodes } from "./volumes.ts";
 const AUTO_PROMOTE_DELAY_MS = 300_000;
 
 /**
- * Promotes the replica on request. Throws `conflict` if there is no complete replica or the primary node is connected,
- * and `unavailable` if the replica cannot be used now.
+ * Promotes the replica on request. Throws `conflict` if there is no complete replica or the primary data is available,
+ * and `unavailable` if the replica cannot be used now. `isPrimaryGone` means that its node has just reported it gone.
  */
-export function promoteVolumeReplica(ref: string, worldOf: (state: State) => World): Command<Volume> {
+export function promoteVolumeReplica(
+  ref: string,
+  worldOf: (state: State) => World,
+  isPrimaryGone = false,
+): Command<Volume> {
   return (state, { nowMs }) => {
     const volume = resolveDataVolume(state, ref, "promote the copy of");
     const prefix = `cannot promote the copy of ${volume.name}`;
+    checkNotOnHold(state, volume, prefix);
     const replica = volumeReplicaOf(state, volume.id);
     if (replica?.atMs === undefined)
       throw new DavitError("conflict", `${prefix}: there is no complete copy`, {
@@ -38,7 +44,8 @@ export function promoteVolumeReplica(ref: string, worldOf: (state: State) => Wor
       });
     const world = worldOf(state);
     const primaryNodeId = primaryNodeOf(state, replica);
-    if (primaryNodeId !== undefined && world.presence.get(primaryNodeId) === "ready")
+    const isGone = isPrimaryGone || state.volumePin.get(volume.id)?.isMissing === true;
+    if (primaryNodeId !== undefined && world.presence.get(primaryNodeId) === "ready" && !isGone)
       throw new DavitError("conflict", `${prefix}: ${nodeName(state, primaryNodeId)} answers, and has newer data`, {
         hint: `to use the other node: davit volume move ${volume.name} ${nodeName(state, replica.nodeId)}`,
       });
@@ -60,6 +67,11 @@ function promotionBlocker(
 ): string | undefined {
   const name = nodeName(world.state, nodeId);
   if (world.presence.get(nodeId) !== "ready") return `${name} does not answer`;
+  const hold = volumeIds
+    .flatMap((id) => world.state.volume.get(id) ?? [])
+    .map((volume) => volumeHold(world.state, volume))
+    .find(Boolean);
+  if (hold !== undefined) return hold.reason;
   if (arrivedAtMs !== undefined) return `it is being replaced by a newer copy on ${name}: try again in a moment`;
   return targetNodeProblem(world, nowMs, volumeIds, nodeId);
 }
@@ -107,15 +119,12 @@ function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOu
     const volume = state.volume.get(volumeId);
     const pin = state.volumePin.get(volumeId);
     if (volume === undefined || pin === undefined) continue;
-    const staleNodeIds = new Set([...(pin.old ?? []), ...pin.nodeIds]);
-    staleNodeIds.delete(nodeId);
-    changeSet.change(
-      putPin({ id: volumeId, nodeIds: [nodeId], madeOn: [nodeId], old: [...staleNodeIds], isRenewed: true }),
-    );
+    const next = repin({ ...pin, madeOn: pin.isMissing === true ? [] : pin.nodeIds }, nodeId, `${nodeId}-${nowMs}`);
+    changeSet.change(putPin({ ...next, madeOn: [nodeId] }));
     stopTasksOnOtherNodes(state, changeSet, volume, nodeId, nowMs);
     const { name } = volume;
     const lostNodeNames = pin.nodeIds.map((lostNodeId) => nodeName(state, lostNodeId)).join(", ");
-    const message = `volume ${name} continues from its copy on ${nodeName(state, nodeId)}: data written in the last ${age} is only on ${lostNodeNames}`;
+    const message = `volume ${name} continues from its copy on ${nodeName(state, nodeId)}: data written in the last ${age} is ${pin.isMissing === true ? "lost" : `only on ${lostNodeNames}`}`;
     changeSet.event({ type: "volume.promoted", subject: { kind: "volume", id: volumeId, name }, message });
   }
   return changeSet.finish(undefined);

@@ -1,10 +1,12 @@
 // Plans volume replicas on a second node (`x-davit.copies: 2`): which volumes get one, on which node, and which sync
 // stage is next. `VolumeReplicaController` copies the data, and `promoteVolumeReplica` handles failover. Pure.
 
-import { volumeReplicaOf, primaryNodeOf, staleDataNodesOf } from "../../facts/volume-replicas.ts";
+import { volumeHold } from "../../facts/volume-holds.ts";
+import { OLD_COPY_REASON, volumeReplicaOf, primaryNodeOf, staleDataNodesOf } from "../../facts/volume-replicas.ts";
 import { transferOf } from "../../facts/volume-transfers.ts";
 import { deepEqual } from "../../model/canonical.ts";
-import type { NodeId } from "../../model/ids.ts";
+import type { DataHistory } from "../../model/data-history.ts";
+import type { NodeId, VolumeId } from "../../model/ids.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import { DEFAULT_REPLICA_SYNC_INTERVAL_MS, type VolumeReplica } from "../../model/volume-replica.ts";
 import type { State, World } from "../../model/world.ts";
@@ -25,6 +27,9 @@ export function planVolumeReplicas(world: World, nowMs: number): readonly Change
   for (const replica of state.volumeCopy.values())
     if (!replicatedVolumes.some(({ id }) => replica.volumeIds.includes(id)))
       changes.push({ op: "delete", kind: "volumeCopy", id: replica.id });
+  for (const pin of state.volumePin.values())
+    if (pin.noReplicaReason !== undefined && !replicatedVolumes.some(({ id }) => id === pin.id))
+      changes.push(...noteNoReplica(state, [pin.id], undefined));
   const plannedIds = new Set<string>();
   for (const volume of replicatedVolumes.sort((a, b) => (a.name < b.name ? -1 : 1))) {
     const { nodeIds = [], madeOn: createdOnNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
@@ -37,12 +42,32 @@ export function planVolumeReplicas(world: World, nowMs: number): readonly Change
       !createdOnNodeIds.includes(primaryNodeId)
     )
       continue;
-    if (!state.node.has(primaryNodeId)) continue;
+    if (!state.node.has(primaryNodeId) || !isSyncSource(state, volume)) continue;
     const volumes = volumeGroupOf(state, volume, primaryNodeId);
     for (const { id } of volumes) plannedIds.add(id);
     changes.push(...planReplica(world, nowMs, volumes, primaryNodeId));
   }
   return changes;
+}
+
+/** A replica is not renewed from data that is gone or may be out of date. */
+function isSyncSource(state: State, volume: Volume | undefined): boolean {
+  return (
+    volume !== undefined &&
+    volumeHold(state, volume) === undefined &&
+    state.volumePin.get(volume.id)?.isMissing !== true
+  );
+}
+
+/** Saves why the volumes that ask for a replica have no usable one, or that they have. */
+function noteNoReplica(state: State, volumeIds: readonly VolumeId[], reason: string | undefined): readonly Change[] {
+  return volumeIds.flatMap((id) => {
+    const existing = state.volumePin.get(id);
+    const wanted = state.volume.get(id)?.copy === undefined ? undefined : reason;
+    if (existing === undefined || existing.noReplicaReason === wanted) return [];
+    const { noReplicaReason: _previous, ...pin } = existing;
+    return [putPin({ ...pin, ...(wanted === undefined ? {} : { noReplicaReason: wanted }) })];
+  });
 }
 
 function planReplica(
@@ -55,19 +80,34 @@ function planReplica(
   const volumeIds = volumes.map(({ id }) => id);
   const [id] = volumeIds;
   const existing = volumeIds.flatMap((volumeId) => volumeReplicaOf(state, volumeId) ?? [])[0];
-  const isNodeValid = existing !== undefined && existing.nodeId !== primaryNodeId && state.node.has(existing.nodeId);
-  if (id === undefined || (isNodeValid && deepEqual(existing.volumeIds, volumeIds))) return [];
-  // Never overwrite stale data, or data that is pending deletion.
-  const hasOtherData = (nodeId: NodeId): boolean =>
-    volumes.some(
-      (volume) =>
-        staleDataNodesOf(state, volume).includes(nodeId) ||
-        state.volumeDeletion.get(volume.name)?.copies.some((deletion) => deletion.nodeId === nodeId) === true,
-    );
-  const placement = isNodeValid ? existing : bestNodeFor(world, nowMs, volumeIds, primaryNodeId, hasOtherData);
+  if (id === undefined) return [];
+  const node = existing?.nodeId === primaryNodeId ? undefined : state.node.get(existing?.nodeId ?? "");
+  const recordOn = (nodeId: NodeId): readonly Change[] =>
+    existing?.nodeId === nodeId && deepEqual(existing.volumeIds, volumeIds)
+      ? []
+      : [...deletions, { op: "put", kind: "volumeCopy", record: { id, volumeIds, nodeId } }];
   const deletions = existing === undefined ? [] : [{ op: "delete", kind: "volumeCopy", id: existing.id } as const];
-  if (!("nodeId" in placement)) return deletions;
-  return [...deletions, { op: "put", kind: "volumeCopy", record: { id, volumeIds, nodeId: placement.nodeId } }];
+  if (existing?.isAbandoned === true) return deletions;
+  // No task can start on such a node, so its replica could not be promoted.
+  const isLeaving = node?.availability === "drain" || node?.confirmedDeadAtMs !== undefined;
+  if (node !== undefined && !isLeaving) return [...recordOn(node.id), ...noteNoReplica(state, volumeIds, undefined)];
+  // A replica is given up only while its source is there to make a new one.
+  if (node !== undefined && world.presence.get(primaryNodeId) !== "ready") return [];
+  const placement = bestNodeFor(world, nowMs, volumeIds, primaryNodeId, (nodeId) =>
+    otherDataOn(state, volumes, nodeId),
+  );
+  if ("nodeId" in placement) return [...recordOn(placement.nodeId), ...noteNoReplica(state, volumeIds, undefined)];
+  return [
+    ...(node === undefined ? deletions : recordOn(node.id)),
+    ...noteNoReplica(state, volumeIds, placement.reason),
+  ];
+}
+
+/** Returns why data on this node keeps it from taking the replica, or undefined. */
+function otherDataOn(state: State, volumes: readonly Volume[], nodeId: NodeId): string | undefined {
+  if (volumes.some((volume) => staleDataNodesOf(state, volume).includes(nodeId))) return OLD_COPY_REASON;
+  const deletions = volumes.flatMap(({ name }) => state.volumeDeletion.get(name)?.copies ?? []);
+  return deletions.some((deletion) => deletion.nodeId === nodeId) ? "its old copy is being deleted" : undefined;
 }
 
 /** The next action for a replica. */
@@ -89,8 +129,9 @@ export function replicaStage({ state, presence }: World, replica: VolumeReplica,
   const from = primaryNodeOf(state, replica);
   if (
     from === undefined ||
+    replica.isAbandoned === true ||
     !canRunCommands(from) ||
-    replica.volumeIds.some((id) => transferOf(state, id) !== undefined)
+    replica.volumeIds.some((id) => transferOf(state, id) !== undefined || !isSyncSource(state, state.volume.get(id)))
   )
     return { kind: "wait" };
   const intervalsMs = replica.volumeIds.flatMap((id) => {
@@ -124,8 +165,13 @@ function updateReplica(
 }
 
 /** Records that all changes up to `atMs` are staged on the replica's node (stored as `arrivedAtMs`). */
-export function recordReplicaStaged(replica: VolumeReplica, atMs: number): Update {
-  return updateReplica(replica, (existing) => ({ ...existing, arrivedAtMs: atMs }));
+export function recordReplicaStaged(replica: VolumeReplica, atMs: number, histories?: readonly DataHistory[]): Update {
+  const historiesField = histories === undefined ? {} : { stagedHistories: histories };
+  return updateReplica(replica, ({ stagedHistories: _previous, ...existing }) => ({
+    ...existing,
+    arrivedAtMs: atMs,
+    ...historiesField,
+  }));
 }
 
 /**
@@ -133,22 +179,25 @@ export function recordReplicaStaged(replica: VolumeReplica, atMs: number): Updat
  * which holds the nodes with data other than the primary data.
  */
 export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): Update {
-  return updateReplica(replica, ({ failure, arrivedAtMs: stagedAtMs, ...existing }, changeSet, state) => {
-    for (const id of existing.volumeIds) {
-      const pin = state.volumePin.get(id);
-      const { old: staleNodeIds = [] } = pin ?? {};
-      if (pin !== undefined && !staleNodeIds.includes(existing.nodeId))
-        changeSet.change(putPin({ ...pin, old: [...staleNodeIds, existing.nodeId] }));
-    }
-    if (existing.atMs === undefined || failure !== undefined)
-      addReplicaEvents(state, changeSet, existing, "volume.copied", "is complete");
-    return {
-      ...existing,
-      doneAtMs: nowMs,
-      hasEmptyVolumes: true,
-      ...(stagedAtMs === undefined ? {} : { atMs: stagedAtMs }),
-    };
-  });
+  return updateReplica(
+    replica,
+    ({ failure, arrivedAtMs: stagedAtMs, stagedHistories: _histories, ...existing }, changeSet, state) => {
+      for (const id of existing.volumeIds) {
+        const pin = state.volumePin.get(id);
+        const { old: staleNodeIds = [] } = pin ?? {};
+        if (pin !== undefined && !staleNodeIds.includes(existing.nodeId))
+          changeSet.change(putPin({ ...pin, old: [...staleNodeIds, existing.nodeId] }));
+      }
+      if (existing.atMs === undefined || failure !== undefined)
+        addReplicaEvents(state, changeSet, existing, "volume.copied", "is complete");
+      return {
+        ...existing,
+        doneAtMs: nowMs,
+        hasEmptyVolumes: true,
+        ...(stagedAtMs === undefined ? {} : { atMs: stagedAtMs }),
+      };
+    },
+  );
 }
 
 export function recordReplicaFailure(replica: VolumeReplica, failure: string): Update {

@@ -3,24 +3,27 @@
 // transfer's `isHeld` means that its volumes are locked and their services must stop. A volume pin records which nodes
 // hold a volume's data: `madeOn` lists those where the volume was created, and `old` those with stale data. Pure.
 
-import { volumeReplicaOf } from "../../facts/volume-replicas.ts";
+import { checkNotOnHold } from "../../facts/volume-holds.ts";
+import { OLD_COPY_REASON, staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { canMountTogether } from "../../facts/per-replica-volumes.ts";
 import { isInUse, transferOf, uncopyableReason } from "../../facts/volume-transfers.ts";
 import { DavitError } from "../../model/errors.ts";
-import type { NodeId, VolumeId } from "../../model/ids.ts";
+import { nextLineage } from "../../model/data-history.ts";
+import { idSourceFrom, type NodeId, type VolumeId } from "../../model/ids.ts";
 import type { Change, EventDraft, Node, Volume } from "../../model/records.ts";
 import type { VolumePin } from "../../model/volume-pin.ts";
 import type { VolumeTransfer } from "../../model/volume-transfer.ts";
 import type { State, World } from "../../model/world.ts";
 import { bestNodeFor, targetNodeProblem } from "../../place/volume-move.ts";
 import { type Command, type CommandOutcome, unchanged } from "../command.ts";
-import { recordReplacedData, replacedDataName } from "./replaced-data.ts";
-import { mountsVolume } from "./volume-users.ts";
+import { recordReplacedData } from "./replaced-data.ts";
+import { isMountedGlobally, mountsVolume } from "./volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
-import { putPin } from "./node-data.ts";
+import { putPin, repin } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
-import { checkNoPendingDeletion, FIRST_PROTOCOL_WITH_COMMANDS } from "./volume-deletions.ts";
+import { switchData } from "./volumes.ts";
+import { checkNoPendingDeletion, volumeExists, FIRST_PROTOCOL_WITH_COMMANDS } from "./volume-deletions.ts";
 
 type WorldOf = (state: State) => World;
 
@@ -54,6 +57,7 @@ export function moveVolume({ ref, node, worldOf }: MoveInput): Command<Volume> {
       });
     for (const item of volumes)
       checkCopyable(item, item === volume ? prefix : `${prefix}: ${item.name} must move with it`);
+    for (const item of volumes) checkMovable(state, item, prefix);
     for (const item of [from, to]) checkNodeCanCopy(world, item, prefix);
     const volumeIds = volumes.map(({ id }) => id);
     const reason = targetNodeProblem(world, nowMs, volumeIds, to.id);
@@ -74,16 +78,31 @@ export function moveVolume({ ref, node, worldOf }: MoveInput): Command<Volume> {
 
 function chooseTargetNode(world: World, nowMs: number, volumes: readonly Volume[], from: Node, prefix: string): Node {
   const volumeIds = volumes.map(({ id }) => id);
-  const placement = bestNodeFor(world, nowMs, volumeIds, from.id);
+  // An old copy may have writes that exist nowhere else, so only a user chooses its node.
+  const staleNodeIds = volumes.flatMap((volume) => staleDataNodesOf(world.state, volume));
+  const placement = bestNodeFor(world, nowMs, volumeIds, from.id, (id) =>
+    staleNodeIds.includes(id) ? OLD_COPY_REASON : undefined,
+  );
   const node = "nodeId" in placement ? world.state.node.get(placement.nodeId) : undefined;
   if (node !== undefined) return node;
   throw new DavitError(
     "conflict",
     `${prefix}: no other node is suitable: ${"reason" in placement ? placement.reason : ""}`,
     {
-      hint: "davit service explain SERVICE shows what its tasks need",
+      hint:
+        staleNodeIds.length === 0
+          ? "davit service explain SERVICE shows what its tasks need"
+          : `name a node with an old copy to move the data there: davit volume move ${volumes[0]?.name} NODE. davit keeps that copy until davit volume prune`,
     },
   );
+}
+
+function checkMovable(state: State, volume: Volume, prefix: string): void {
+  checkNotOnHold(state, volume, prefix);
+  if (state.volumePin.get(volume.id)?.isMissing === true)
+    throw new DavitError("conflict", `${prefix}: ${volume.name} is gone from its node`, {
+      hint: "davit status shows how to get the data back",
+    });
 }
 
 /** Returns the node that has the volume's data. Throws `conflict` unless there is exactly one. */
@@ -112,6 +131,16 @@ export function volumeGroupOf(state: State, volume: Volume, from: NodeId): reado
       for (const other of volumesOnNode)
         if (mountsVolume(state, service, other) && canMountTogether(member, other)) group.add(other);
   return [...group].sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+/** Returns the volumes that must start a new generation on the node: none if the volume is in use there already. */
+export function volumesToSwitch(state: State, volume: Volume, to: NodeId): readonly Volume[] {
+  if (isMountedGlobally(state, volume)) return [];
+  const [from = to] = state.volumePin.get(volume.id)?.nodeIds.filter((id) => id !== to) ?? [];
+  return volumeGroupOf(state, volume, from).filter(({ id }) => {
+    const { nodeIds = [], conflict } = state.volumePin.get(id) ?? {};
+    return conflict !== undefined || nodeIds.length !== 1 || nodeIds[0] !== to;
+  });
 }
 
 function checkCopyable(volume: Volume, prefix: string): void {
@@ -169,6 +198,7 @@ export function resolveImportTarget(
   const node =
     nodeRef === undefined ? dataNodeOf(state, volume, prefix) : findByNameOrId("node", state.node.values(), nodeRef);
   checkNodeCanCopy(worldOf(state), node, prefix);
+  checkNotOnHold(state, volume, prefix);
   checkNoPendingDeletion(state, volume.name, node.id, prefix);
   if (transferOf(state, volume.id) !== undefined)
     throw new DavitError("conflict", `${prefix}: a transfer of its data is in progress`, {
@@ -295,13 +325,13 @@ function saveTransfer(record: VolumeTransfer): CommandOutcome<void> {
 
 /**
  * Completes a transfer whose data is in place, so that services use the new data. After a move, the data on the source
- * node becomes stale data. `hasSavedReplacedData` is true if the node saved the data that an import replaced.
+ * node becomes stale data. `keptNames` names the volumes in which the target node has saved replaced data, by volume ID.
  */
-export function completeTransfer(id: VolumeTransfer["id"], hasSavedReplacedData = false): Update {
+export function completeTransfer(id: VolumeTransfer["id"], keptNames: ReadonlyMap<string, string> = new Map()): Update {
   return (state) => {
     const transfer = state.volumeTransfer.get(id);
     if (transfer === undefined) return unchanged(undefined);
-    const { volumeIds, from, to } = transfer;
+    const { volumeIds, from, to, startedAtMs } = transfer;
     const changeSet = new ChangeSet();
     changeSet.change({ op: "delete", kind: "volumeTransfer", id });
     const replica = volumeIds.flatMap((memberId) => volumeReplicaOf(state, memberId) ?? [])[0];
@@ -313,48 +343,53 @@ export function completeTransfer(id: VolumeTransfer["id"], hasSavedReplacedData 
         record: { id: replica.id, volumeIds: replica.volumeIds, nodeId: from },
       });
     const [toName, fromName] = [to, from].map((node) => state.node.get(node ?? "")?.name ?? "a removed node");
-    for (const volumeId of volumeIds) {
-      const volume = state.volume.get(volumeId);
-      if (volume === undefined) continue;
-      const pin = state.volumePin.get(volumeId) ?? { id: volumeId, nodeIds: [] };
-      changeSet.change(from === undefined ? importedPin(pin, to) : movedPin(pin, from, to));
-      if (hasSavedReplacedData) recordReplacedData(changeSet, volume, transfer);
-      const replacedDataNote = hasSavedReplacedData
-        ? `; its previous data stays as volume ${replacedDataName(volume, transfer)} until davit volume prune`
-        : "";
+    const newId = idSourceFrom(id);
+    for (const volume of volumeIds.flatMap((volumeId) => state.volume.get(volumeId) ?? [])) {
+      const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
+      changeSet.change(from === undefined ? importedPin(pin, transfer) : movedPin(pin, from, transfer));
+      if (transfer.sourceVolume !== undefined) completeReactivation(state, changeSet, volume, transfer);
+      const name = keptNames.get(volume.id);
+      if (name !== undefined && !volumeExists(state, name))
+        recordReplacedData(changeSet, volume, { id: newId(), name, nodeId: to, atMs: startedAtMs });
+      const note = name === undefined ? "" : `; its previous data stays as volume ${name} until davit volume prune`;
       changeSet.event(
         from === undefined
-          ? transferEvent(
-              volume,
-              "volume.imported",
-              `volume ${volume.name} has its new data on ${toName}${replacedDataNote}`,
-            )
-          : transferEvent(volume, "volume.moved", `volume ${volume.name} moved from ${fromName} to ${toName}`),
+          ? transferEvent(volume, "volume.imported", `volume ${volume.name} has its new data on ${toName}${note}`)
+          : transferEvent(volume, "volume.moved", `volume ${volume.name} moved from ${fromName} to ${toName}${note}`),
       );
     }
     return changeSet.finish(undefined);
   };
 }
 
+/** Removes the record of replaced data that is in use again. If it was on another node, the volume is used there. */
+function completeReactivation(state: State, changeSet: ChangeSet, volume: Volume, transfer: VolumeTransfer): void {
+  const { id, to, sourceVolume, startedAtMs } = transfer;
+  for (const source of state.volume.values()) {
+    if (source.name !== sourceVolume) continue;
+    changeSet.remove("volume", source);
+    changeSet.change({ op: "delete", kind: "volumePin", id: source.id });
+  }
+  for (const member of volumesToSwitch(state, volume, to))
+    switchData(state, changeSet, member, { to, generation: id, nowMs: startedAtMs, exists: true });
+}
+
 function importedPin(
-  { nodeIds, madeOn: createdOnNodeIds = [], old: staleNodeIds = [], ...pin }: VolumePin,
-  to: NodeId,
+  { nodeIds, madeOn: createdOnNodeIds = [], old: staleNodeIds = [], isMissing: _isMissing, ...pin }: VolumePin,
+  { id, to }: VolumeTransfer,
 ): Change {
   return putPin({
     ...pin,
     nodeIds: [...new Set([...nodeIds, to])],
     madeOn: [...new Set([...createdOnNodeIds, to])],
-    old: staleNodeIds.filter((id) => id !== to),
+    old: staleNodeIds.filter((nodeId) => nodeId !== to),
+    lineage: nextLineage(id, pin.lineage),
   });
 }
 
-/**
- * Pins the volume to its new node. `isRenewed` means that tasks from before the move no longer show where the data is.
- */
-function movedPin({ id, old: previousStaleNodeIds = [] }: VolumePin, from: NodeId, to: NodeId): Change {
-  const staleNodeIds = new Set([...previousStaleNodeIds, from]);
-  staleNodeIds.delete(to);
-  return putPin({ id, nodeIds: [to], madeOn: [to], old: [...staleNodeIds], isRenewed: true });
+/** Pins the volume to its new node, in a generation that has the transfer's ID. */
+function movedPin(pin: VolumePin, from: NodeId, { id, to }: VolumeTransfer): Change {
+  return putPin({ ...repin({ ...pin, madeOn: [from] }, to, id), madeOn: [to] });
 }
 
 /** Cancels a transfer. `reason` is a phrase like "stays on n1, as you asked". */

@@ -15,6 +15,13 @@ export function mountsVolume(state: State, service: Service, volume: Volume): bo
   );
 }
 
+/** Whether a global service mounts the volume, so that each node has separate data. */
+export function isMountedGlobally(state: State, volume: Volume): boolean {
+  return [...state.service.values()].some(
+    (service) => service.mode.kind.startsWith("global") && mountsVolume(state, service, volume),
+  );
+}
+
 /** Returns the stacks with a service that mounts the volume. Undefined represents services without a stack. */
 export function stacksMounting(state: State, volume: Volume): ReadonlySet<string | undefined> {
   const users = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));

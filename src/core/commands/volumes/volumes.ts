@@ -3,19 +3,20 @@
 
 import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
 import { hasReleasedResources, taskName } from "../../facts/tasks.ts";
-import { staleDataNodesOf } from "../../facts/volume-replicas.ts";
+import { clusterOf } from "../../facts/nodes.ts";
+import { checkNotOnHold } from "../../facts/volume-holds.ts";
+import { staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Service, Task, Volume } from "../../model/records.ts";
 import { isPinnedVolume } from "../../model/service-spec.ts";
-import type { VolumePin } from "../../model/volume-pin.ts";
 import type { State } from "../../model/world.ts";
 import { stepToChanges } from "../../plan/step.ts";
 import { type Command, unchanged } from "../command.ts";
 import { mountsVolume } from "./volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
-import { putPin } from "./node-data.ts";
+import { putPin, repin } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
 import { cancelDeletionOn, planDeletionOn, planDataDeletion } from "./volume-deletions.ts";
@@ -99,6 +100,7 @@ export function removeStaleData(ref: string): Command<Volume> {
     const pin = state.volumePin.get(volume.id);
     const staleNodeIds = staleDataNodesOf(state, volume);
     if (pin === undefined || staleNodeIds.length === 0) return unchanged(volume);
+    checkStaleDataIsSpare(state, volume);
     const {
       changes,
       deletingNodeNames: deletedOn,
@@ -124,6 +126,16 @@ export function removeStaleData(ref: string): Command<Volume> {
   };
 }
 
+/** Throws `conflict` if the volume's stale data may be its newest data, or all that is left of it. */
+function checkStaleDataIsSpare(state: State, volume: Volume): void {
+  const prefix = `cannot delete the old copies of ${volume.name}`;
+  checkNotOnHold(state, volume, prefix);
+  if (state.volumePin.get(volume.id)?.isMissing === true)
+    throw new DavitError("conflict", `${prefix}: its current data is gone, so they may be all that is left`, {
+      hint: "davit status shows how to get the data back",
+    });
+}
+
 function throwIfAgentsTooOld(prefix: string, nodes: readonly string[]): void {
   if (nodes.length === 0) return;
   const agents = nodes.length === 1 ? "the agent is" : "the agents are";
@@ -140,6 +152,8 @@ export type ForgetInput = {
    */
   readonly node?: string | undefined;
   readonly isConnected: (id: NodeId) => boolean;
+  /** Other volumes of the same services. Those that have an old copy on the node are used there too. */
+  readonly companions?: readonly Volume[];
 };
 
 /**
@@ -147,8 +161,8 @@ export type ForgetInput = {
  * data. The stale data stays on its host and is reused only if a user names that node. Throws `in_use` while a task on
  * another connected node uses the volume.
  */
-export function forgetData({ ref, node: nodeRef, isConnected }: ForgetInput): Command<Volume> {
-  return (state, { nowMs }) => {
+export function forgetData({ ref, node: nodeRef, isConnected, companions = [] }: ForgetInput): Command<Volume> {
+  return (state, { nowMs, newId }) => {
     const volume = resolveDataVolume(state, ref, "forget the data of");
     const prefix = `forget the data of ${volume.name}`;
     if (!isPinnedVolume(volume))
@@ -157,12 +171,17 @@ export function forgetData({ ref, node: nodeRef, isConnected }: ForgetInput): Co
       });
     const node = nodeRef === undefined ? undefined : findByNameOrId("node", state.node.values(), nodeRef);
     const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
-    const next = repin(pin, volume.external, node?.id);
+    if (clusterOf(state).awaitedNodes !== undefined) checkNotOnHold(state, volume, prefix);
     const cancellations =
       node === undefined
         ? []
         : cancelDeletionOn(state, volume.name, { nodeId: node.id, isConnected: isConnected(node.id) }, prefix);
-    if (cancellations.length === 0 && deepEqual(putPin(pin), putPin(next))) return unchanged(volume);
+    const isInEffect =
+      deepEqual(pin.nodeIds, node === undefined ? [] : [node.id]) &&
+      pin.madeOn === undefined &&
+      pin.conflict === undefined &&
+      (node === undefined || pin.isRenewed === true);
+    if (cancellations.length === 0 && isInEffect) return unchanged(volume);
     const activeTask = findTaskOnOtherNode(state, volume, node?.id, isConnected);
     if (activeTask !== undefined) {
       const nodeName = state.node.get(activeTask.nodeId ?? "")?.name ?? "its node";
@@ -171,8 +190,11 @@ export function forgetData({ ref, node: nodeRef, isConnected }: ForgetInput): Co
       });
     }
     const changeSet = new ChangeSet();
-    for (const change of [putPin(next), ...cancellations]) changeSet.change(change);
-    stopTasksOnOtherNodes(state, changeSet, volume, node?.id, nowMs);
+    const hasCopyThere = ({ id }: Volume): boolean =>
+      node !== undefined && state.volumePin.get(id)?.old?.includes(node.id) === true;
+    for (const member of new Set([volume, ...companions.filter(hasCopyThere)]))
+      switchData(state, changeSet, member, { to: node?.id, generation: newId(), nowMs, exists: false });
+    for (const change of cancellations) changeSet.change(change);
     const consequence =
       node === undefined ? "its services start with an empty volume" : `it is used on ${node.name} from now on`;
     changeSet.event({
@@ -199,22 +221,39 @@ export function stopTasksOnOtherNodes(
   }
 }
 
+export type DataSwitch = {
+  /** Undefined lets the scheduler choose a node without data of the volume. */
+  readonly to: NodeId | undefined;
+  readonly generation: string;
+  readonly nowMs: number;
+  /** True if the node is known to have the data. Otherwise a task creates an empty volume if there is none. */
+  readonly exists: boolean;
+};
+
 /**
- * Pins the volume to node `to`, or to no node. Other nodes where it was created (`madeOn`) are recorded as having stale
- * data (`old`). `isRenewed` records that the earlier data was abandoned.
+ * Makes the data on node `to` the volume's current data, and all other data stale. That includes the replica: it is a
+ * copy of the data that is given up, so the new data must not overwrite it.
  */
-function repin(
-  { id, nodeIds, madeOn: createdOnNodeIds = [], old: previousStaleNodeIds = [] }: VolumePin,
-  isExternal: boolean,
-  to?: NodeId,
-): VolumePin {
-  const staleNodeIds = new Set([...createdOnNodeIds, ...previousStaleNodeIds, ...(isExternal ? nodeIds : [])]);
-  return {
-    id,
-    nodeIds: to === undefined ? [] : [to],
-    old: [...staleNodeIds].filter((nodeId) => nodeId !== to),
-    isRenewed: true,
-  };
+export function switchData(
+  state: State,
+  changeSet: ChangeSet,
+  volume: Volume,
+  { to, generation, nowMs, exists }: DataSwitch,
+): void {
+  const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
+  // An external volume had its data before any task ran with it.
+  const next = repin(volume.external ? { ...pin, madeOn: pin.nodeIds } : pin, to, generation);
+  changeSet.change(putPin(exists && to !== undefined ? { ...next, madeOn: [to] } : next));
+  const replica = volumeReplicaOf(state, volume.id);
+  const keepsData =
+    to !== undefined && pin.nodeIds.includes(to) && pin.isMissing !== true && pin.conflict === undefined;
+  if (replica !== undefined && !keepsData)
+    changeSet.change(
+      to === undefined
+        ? { op: "put", kind: "volumeCopy", record: { ...replica, isAbandoned: true } }
+        : { op: "delete", kind: "volumeCopy", id: replica.id },
+    );
+  stopTasksOnOtherNodes(state, changeSet, volume, to, nowMs);
 }
 
 /** Finds a task on another connected node that may still write to the data being abandoned. */

@@ -1,0 +1,82 @@
+// Handles the API endpoints that choose which data a volume's services use: `promote`, `use` and `forget`.
+
+import type * as contract from "../../contract/volumes.ts";
+import { ifUnchanged } from "../../core/commands/if-match.ts";
+import { findByNameOrId } from "../../core/commands/resolve.ts";
+import { promoteVolumeReplica } from "../../core/commands/volumes/promote-volume-replica.ts";
+import { nodeWithStaleData, useVolumeData } from "../../core/commands/volumes/use-volume-data.ts";
+import { nodeName } from "../../core/commands/volumes/volume-deletions.ts";
+import { volumesToSwitch } from "../../core/commands/volumes/volume-transfers.ts";
+import { forgetData } from "../../core/commands/volumes/volumes.ts";
+import { primaryNodeOf, volumeReplicaOf } from "../../core/facts/volume-replicas.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import type { Volume } from "../../core/model/records.ts";
+import type { State, World } from "../../core/model/world.ts";
+import { lostReplicaVolumes } from "../../core/volume-history/review-inventories.ts";
+import { type Handlers, mutate, requireStackAccess } from "../bind.ts";
+import type { ApiDependencies } from "../dependencies.ts";
+import { volumeView } from "./volume-views.ts";
+
+export function recoveryHandlers(deps: ApiDependencies) {
+  const { backend } = deps;
+  const worldOf = (state: State): World => ({ ...backend.world(), state });
+  const find = (ref: string): Volume => findByNameOrId("volume", backend.world().state.volume.values(), ref);
+
+  return {
+    "POST /v1/volumes/{ref}/forget": async ({ params, body: { node }, actor, ifMatch }) => {
+      const { state: current, presence } = backend.world();
+      const volume = find(params.ref);
+      const { id, name, stack } = volume;
+      requireStackAccess(deps, actor, "volume.forget", stack);
+      const to = node === undefined ? undefined : findByNameOrId("node", current.node.values(), node);
+      const companions = to === undefined ? [] : volumesToSwitch(current, volume, to.id);
+      const forget = forgetData({ ref: id, node, companions, isConnected: (other) => presence.get(other) === "ready" });
+      const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), forget);
+      const { result } = await mutate(deps, actor, "volume.forget", command);
+      return volumeView(backend.world().state, result);
+    },
+    "POST /v1/volumes/{ref}/use": async ({ params, body: { node }, actor, ifMatch }) => {
+      const { id, name, stack, replacedIn } = find(params.ref);
+      requireStackAccess(deps, actor, "volume.use", stack);
+      if (replacedIn !== undefined) requireStackAccess(deps, actor, "volume.use", find(replacedIn).stack);
+      const names = [...backend.world().state.volume.values()].map((volume) => volume.name);
+      const missing = await backend.missingVolumes(nodeWithStaleData(backend.world(), { ref: id, node }).id, names);
+      const use = useVolumeData({ ref: id, node, worldOf, namesOnNode: new Set(names).difference(new Set(missing)) });
+      const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), use);
+      const { result } = await mutate(deps, actor, "volume.use", command);
+      return volumeView(backend.world().state, result);
+    },
+    "POST /v1/volumes/{ref}/promote": async ({ params, actor, ifMatch }) => {
+      const volume = find(params.ref);
+      const { id, name, stack } = volume;
+      requireStackAccess(deps, actor, "volume.promote", stack);
+      const isPrimaryGone = await checkCopies(deps, volume);
+      const promote = promoteVolumeReplica(id, worldOf, isPrimaryGone);
+      const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), promote);
+      const { result } = await mutate(deps, actor, "volume.promote", command);
+      return volumeView(backend.world().state, result);
+    },
+  } satisfies Partial<Handlers<typeof contract>>;
+}
+
+/**
+ * Asks the nodes, because the last inventory may be older than a `docker volume prune`. Returns true if the primary node
+ * answers but no longer has the volume. Throws `conflict` if the replica is needed and its node no longer has it.
+ */
+async function checkCopies({ backend }: ApiDependencies, { id, name }: Volume): Promise<boolean> {
+  const { state, presence } = backend.world();
+  const replica = volumeReplicaOf(state, id);
+  if (replica?.atMs === undefined || replica.arrivedAtMs !== undefined || presence.get(replica.nodeId) !== "ready")
+    return false;
+  const primaryNodeId = primaryNodeOf(state, replica);
+  const isPrimaryReady = primaryNodeId !== undefined && presence.get(primaryNodeId) === "ready";
+  if (isPrimaryReady && (await backend.missingVolumes(primaryNodeId, [name])).length === 0) return false;
+  const names = replica.volumeIds.flatMap((volumeId) => state.volume.get(volumeId)?.name ?? []);
+  const missing = await backend.missingVolumes(replica.nodeId, names);
+  const lost = lostReplicaVolumes(state, replica, (volume) => missing.includes(volume));
+  if (lost.length === 0) return isPrimaryReady;
+  const reason = `${nodeName(state, replica.nodeId)} no longer has ${lost.join(", ")}`;
+  throw new DavitError("conflict", `cannot promote the copy of ${name}: ${reason}`, {
+    hint: `wait for the node with the data, or restore a backup: davit volume restore ${name} --node NODE`,
+  });
+}

@@ -1,0 +1,36 @@
+// Defines `davit volume use`, which brings stale data of a volume back.
+
+import { buildCommand } from "@stricli/core";
+import { type CliContext, printResult } from "../context.ts";
+import { oneRef, volumeNames } from "../refs.ts";
+import { printOutcome, waitForTransfer } from "./data.ts";
+
+/** davit volume use VOLUME [--node NODE] */
+export const volumeUse = buildCommand<{ readonly node?: string }, [string], CliContext>({
+  docs: {
+    brief: "bring back an old copy of a volume, or data that was replaced",
+    fullDescription:
+      "With --node, the services of the volume restart on that node, with the copy that it has. Their other volumes change to that node too. To undo an import or a restore, name the replaced data, such as shop_data.replaced-1a2b3c4d. Nothing is deleted: the data that was in use stays until davit volume prune.",
+  },
+  parameters: {
+    positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
+    flags: {
+      node: { kind: "parsed", parse: String, optional: true, brief: "the node whose copy to use", placeholder: "NODE" },
+    },
+  },
+  async func(body, ref) {
+    const client = await this.client();
+    const before = await client("GET /v1/volumes");
+    const volume = await client("POST /v1/volumes/{ref}/use", { ref, body });
+    if (body.node === undefined || volume.transfer !== undefined) {
+      if (await waitForTransfer(this, volume, { detach: false })) await printOutcome(this, volume.id);
+      return;
+    }
+    for (const { id, name, nodes, oldOn = [] } of await client("GET /v1/volumes")) {
+      const previousNodes = before.find((other) => other.id === id)?.nodes ?? nodes;
+      if (id !== volume.id && previousNodes.join() === nodes.join()) continue;
+      const note = oldOn.length === 0 ? "" : `; the data on ${oldOn.join(", ")} stays until davit volume prune`;
+      printResult(this, `${name} is used on ${nodes.join()} from now on${note}`);
+    }
+  },
+});

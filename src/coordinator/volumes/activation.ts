@@ -1,0 +1,91 @@
+// Checks the source of a copy and activates staged data, for the controllers of transfers and replicas.
+
+import { replacedDataName } from "../../core/commands/volumes/replaced-data.ts";
+import { checkNotOnHold } from "../../core/facts/volume-holds.ts";
+import { volumeReplicaOf } from "../../core/facts/volume-replicas.ts";
+import { type DataHistory, includesGeneration, nextLineage } from "../../core/model/data-history.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import type { Node, Volume } from "../../core/model/records.ts";
+import { stagingName } from "../../core/model/staging-volume.ts";
+import type { VolumeTransfer } from "../../core/model/volume-transfer.ts";
+import type { State } from "../../core/model/world.ts";
+import type { ActivateRequest, StagedContent } from "../../core/protocol/volume-store-calls.ts";
+import type { VolumeStoreClient } from "./volume-store-client.ts";
+
+export type ActivationStore = Pick<VolumeStoreClient, "assignRole" | "activate">;
+
+/** Returns the history of the data that is to be copied. Rejects with `conflict` unless it is the current data. */
+export async function sourceHistory(
+  store: ActivationStore,
+  state: State,
+  from: Node,
+  volume: Volume,
+): Promise<DataHistory> {
+  const prefix = `cannot copy ${volume.name} from ${from.name}`;
+  checkNotOnHold(state, volume, prefix);
+  const { lineage, nodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+  if (!nodeIds.includes(from.id)) throw new DavitError("conflict", `${prefix}: its data there was given up`);
+  const assignment = { role: "primary", ...(lineage === undefined ? {} : { lineage }) } as const;
+  const history = await store.assignRole(from, { volume: volume.name, assignment });
+  if (lineage === undefined || includesGeneration(history.lineage, lineage.generation)) return history;
+  throw new DavitError("conflict", `${prefix}: the data there is not the current data`);
+}
+
+/**
+ * Activates the staged data of a transfer. Returns the names of the volumes that hold replaced data, by the ID of the
+ * volume that had it.
+ */
+export async function activateTransfer(
+  store: ActivationStore,
+  state: State,
+  transfer: VolumeTransfer,
+  nowMs: number,
+): Promise<ReadonlyMap<string, string>> {
+  const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
+  const keptNames = new Map<string, string>();
+  if (to === undefined) return keptNames;
+  for (const volume of transfer.volumeIds.flatMap((id) => state.volume.get(id) ?? [])) {
+    const content: StagedContent =
+      from === undefined
+        ? { kind: "new", lineage: nextLineage(transfer.id, state.volumePin.get(volume.id)?.lineage) }
+        : { kind: "copy", source: await sourceHistory(store, state, from, volume), copiedAtMs: nowMs };
+    const staging = transfer.sourceVolume ?? stagingName("incoming", volume.id);
+    const { keptAs } = await store.activate(to, { ...requestFor(state, volume, to, transfer.id), staging, content });
+    if (keptAs !== undefined) keptNames.set(volume.id, keptAs);
+  }
+  return keptNames;
+}
+
+/** Activates the staged replica of a volume. The inventory controller records any data that the node sets aside. */
+export async function activateReplica(
+  store: ActivationStore,
+  state: State,
+  { volume, to }: { readonly volume: Volume; readonly to: Node },
+  content: Extract<StagedContent, { kind: "copy" }>,
+): Promise<void> {
+  await store.activate(to, {
+    ...requestFor(state, volume, to, Math.round(content.copiedAtMs).toString(36)),
+    staging: stagingName("copying", volume.id),
+    content,
+    mayBeUnchanged: true,
+  });
+}
+
+function requestFor(
+  state: State,
+  volume: Volume,
+  to: Node,
+  operationId: string,
+): Omit<ActivateRequest, "staging" | "content"> {
+  const { nodeIds = [], madeOn = [], old = [] } = state.volumePin.get(volume.id) ?? {};
+  const replica = volumeReplicaOf(state, volume.id);
+  const isReplica = replica?.nodeId === to.id && replica.atMs !== undefined;
+  const isKnown = [...nodeIds, ...madeOn, ...old].includes(to.id);
+  return {
+    volume: volume.name,
+    labels: volume.labels,
+    operationId,
+    keepAs: replacedDataName(volume, operationId),
+    existingData: isReplica ? "replica" : isKnown ? "known" : "unknown",
+  };
+}

@@ -1,0 +1,111 @@
+// Reads which volumes each node has and what their histories say, updates the coordinator's records from that, and
+// writes the coordinator's decisions into the histories. Tasks wait for this only after a restore of the coordinator.
+
+import { clusterOf } from "../../core/facts/nodes.ts";
+import { reasonOf } from "../../core/model/errors.ts";
+import type { IdSource, NodeId } from "../../core/model/ids.ts";
+import type { Node } from "../../core/model/records.ts";
+import type { State } from "../../core/model/world.ts";
+import type { AssignRoleRequest } from "../../core/protocol/volume-store-calls.ts";
+import { type Inventories, type Inventory, inventoryKeys } from "../../core/volume-history/inventory.ts";
+import { pendingRoles } from "../../core/volume-history/pending-roles.ts";
+import { reviewInventories } from "../../core/volume-history/review-inventories.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+import type { Retry } from "../controllers/work-queue.ts";
+import type { VolumeStoreClient } from "./volume-store-client.ts";
+
+/** How soon a node that has connected, or has rejected a task, is asked. */
+const CHECK_INTERVAL_MS = 1_000;
+/** How often every node is asked, to notice volumes that were deleted outside davit. */
+const REFRESH_INTERVAL_MS = 30_000;
+
+export type VolumeInventoryControllerInput = {
+  readonly store: Pick<VolumeStoreClient, "list" | "assignRole">;
+  readonly newIds: () => IdSource;
+};
+
+type Reading = { readonly key: string | undefined; readonly bootMs: number; readonly inventory: Inventory };
+
+export class VolumeInventoryController extends Controller {
+  readonly #input: VolumeInventoryControllerInput;
+  readonly #readings = new Map<NodeId, Reading>();
+  /** The revision of the state at the last review. Undefined if a reading has changed since. */
+  #reviewedRevision: number | undefined;
+
+  constructor(context: ControllerContext, input: VolumeInventoryControllerInput) {
+    super(context, { name: "volume-inventory", wakeOn: ({ kind }) => kind === "volumePin" || kind === "volumeCopy" });
+    this.#input = input;
+  }
+
+  protected override async reconcile(): Promise<NextRunMs> {
+    const { queue, clock, worldOf } = this.context;
+    const { awaitedNodes, uncheckedHosts } = clusterOf(queue.state);
+    if (queue.state.volume.size === 0 && awaitedNodes === undefined && uncheckedHosts === undefined)
+      return CHECK_INTERVAL_MS;
+    const { presence } = worldOf(queue.state);
+    for (const id of this.#readings.keys()) if (presence.get(id) !== "ready") this.#readings.delete(id);
+    const keys = inventoryKeys(queue.state);
+    for (const node of queue.state.node.values()) {
+      const reading = this.#readings.get(node.id);
+      const isDue =
+        reading === undefined ||
+        reading.key !== keys.get(node.id) ||
+        clock.bootMs() - reading.bootMs >= REFRESH_INTERVAL_MS;
+      if (isDue && presence.get(node.id) === "ready") this.jobs.run(node.id, () => this.#read(node), "read");
+    }
+    if (this.#reviewedRevision !== queue.revision) await this.#review();
+    return CHECK_INTERVAL_MS;
+  }
+
+  async #review(): Promise<void> {
+    const { queue, clock } = this.context;
+    const review = (state: State): ReturnType<typeof reviewInventories> =>
+      reviewInventories(state, this.#inventories(state), { nowMs: clock.nowMs(), newId: this.#input.newIds() });
+    if (review(queue.state).changes.length > 0) {
+      await queue.commit(review);
+      return this.wake();
+    }
+    this.#reviewedRevision = queue.revision;
+    const inventories = this.#inventories(queue.state);
+    for (const node of queue.state.node.values()) {
+      const requests = pendingRoles(queue.state, inventories, node.id);
+      if (requests.length > 0) this.jobs.run(node.id, () => this.#assignRoles(node, requests), "assign");
+    }
+  }
+
+  /** Returns the inventories that are still valid for this state. */
+  #inventories(state: State): Inventories {
+    const keys = inventoryKeys(state);
+    const valid = [...this.#readings].filter(([id, { key }]) => key === keys.get(id));
+    return new Map(valid.map(([id, { inventory }]) => [id, inventory]));
+  }
+
+  async #read(node: Node): Promise<Retry | undefined> {
+    const { queue, clock } = this.context;
+    const [key, bootMs] = [inventoryKeys(queue.state).get(node.id), clock.bootMs()];
+    return await this.#call(node, "cannot list the volumes of a node", async () => {
+      this.#readings.set(node.id, { key, bootMs, inventory: await this.#input.store.list(node) });
+    });
+  }
+
+  async #assignRoles(node: Node, requests: readonly AssignRoleRequest[]): Promise<Retry | undefined> {
+    return await this.#call(node, "cannot record the history of a volume", async () => {
+      for (const request of requests) await this.#input.store.assignRole(node, request);
+      this.#readings.delete(node.id);
+    });
+  }
+
+  async #call(node: Node, failureMessage: string, call: () => Promise<void>): Promise<Retry | undefined> {
+    try {
+      await call();
+      return undefined;
+    } catch (error) {
+      const reason = reasonOf(error);
+      this.#readings.delete(node.id);
+      this.context.log.warn(failureMessage, { node: node.name, reason });
+      return { reason };
+    } finally {
+      this.#reviewedRevision = undefined;
+    }
+  }
+}

@@ -1,0 +1,41 @@
+// Lists the volumes of nodes, records their history, and activates staged data, through the nodes' agents.
+
+import type { DataHistory } from "../../core/model/data-history.ts";
+import type { Node } from "../../core/model/records.ts";
+import type { State } from "../../core/model/world.ts";
+import { FIRST_PROTOCOL_WITH_COMMANDS } from "../../core/commands/volumes/volume-deletions.ts";
+import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../core/protocol/agent-features.ts";
+import type { ActivateRequest, ActivateResponse, AssignRoleRequest } from "../../core/protocol/volume-store-calls.ts";
+import type { Inventory } from "../../core/volume-history/inventory.ts";
+import { listVolumes } from "../../ssh/volumes/host-volumes.ts";
+import { createAgentShell } from "../agent-client/agent-shell.ts";
+import type { AgentClient } from "../agent-client/client.ts";
+
+/** Timeout for requests that touch only a few small files per volume. */
+const TIMEOUT_MS = 30_000;
+
+export type VolumeStoreClient = {
+  /** Agents of davit 0.2.0 report no histories. */
+  readonly list: (node: Node) => Promise<Inventory>;
+  /** Returns the data's history. Rejects with `conflict` if the volume is gone, or may not become the primary data. */
+  readonly assignRole: (node: Node, request: AssignRoleRequest) => Promise<DataHistory>;
+  /** Turns staged data into the volume's data, and keeps what it replaces. */
+  readonly activate: (node: Node, request: ActivateRequest) => Promise<ActivateResponse>;
+};
+
+export function createVolumeStoreClient(agents: AgentClient, stateOf: () => State): VolumeStoreClient {
+  return {
+    list: async (node) => {
+      const protocol = stateOf().nodeStatus.get(node.id)?.protocol ?? 1;
+      if (protocol >= FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS) {
+        const { volumes } = await agents.json(node, "listVolumes", {}, TIMEOUT_MS);
+        return new Map(volumes.map((volume) => [volume.name, volume]));
+      }
+      if (protocol < FIRST_PROTOCOL_WITH_COMMANDS) return undefined;
+      const clusterIds = await listVolumes(createAgentShell(agents, node));
+      return new Map([...clusterIds].map(([name, id]) => [name, { name, labels: { "davit.cluster": id } }]));
+    },
+    assignRole: (node, json) => agents.json(node, "assignVolumeRole", { json }, TIMEOUT_MS),
+    activate: (node, json) => agents.json(node, "activateVolume", { json }),
+  };
+}

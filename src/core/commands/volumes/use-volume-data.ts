@@ -1,0 +1,152 @@
+// Defines the command that brings stale data back: an old copy on another node, or data that was replaced. The data that
+// was in use becomes stale data in turn, so the command can be undone. Pure.
+
+import { volumeReplicaOf } from "../../facts/volume-replicas.ts";
+import { volumeHold } from "../../facts/volume-holds.ts";
+import { transferOf } from "../../facts/volume-transfers.ts";
+import { clusterOf } from "../../facts/nodes.ts";
+import { DavitError } from "../../model/errors.ts";
+import type { Node, Volume } from "../../model/records.ts";
+import type { State, World } from "../../model/world.ts";
+import { targetNodeProblem } from "../../place/volume-move.ts";
+import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../protocol/agent-features.ts";
+import { ChangeSet } from "../change-set.ts";
+import { type Command, type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
+import { findByNameOrId } from "../resolve.ts";
+import { resolveDataVolume } from "./per-replica-volumes.ts";
+import { cancelDeletionOn, checkNoPendingDeletion } from "./volume-deletions.ts";
+import { volumesToSwitch } from "./volume-transfers.ts";
+import { isMountedGlobally } from "./volume-users.ts";
+import { switchData } from "./volumes.ts";
+
+export type UseInput = {
+  readonly ref: string;
+  /** Not needed for a volume that holds replaced data. */
+  readonly node?: string | undefined;
+  readonly worldOf: (state: State) => World;
+  /** The names of the Docker volumes on the node that has the data. */
+  readonly namesOnNode: ReadonlySet<string>;
+};
+
+/** Returns the node that has the data to bring back. Throws if it is not named or does not answer. */
+export function nodeWithStaleData(
+  { state, presence }: World,
+  { ref, node: nodeRef }: Pick<UseInput, "ref" | "node">,
+): Node {
+  const volume = resolveDataVolume(state, ref, "use the data of");
+  const prefix = `cannot use the data of ${volume.name}`;
+  const chosen = nodeRef ?? (volume.replacedIn === undefined ? undefined : state.volumePin.get(volume.id)?.nodeIds[0]);
+  if (chosen === undefined)
+    throw new DavitError("invalid_input", `${prefix}: name the node that has the copy to use`, {
+      hint: `davit volume ls lists the copies. Then run davit volume use ${volume.name} --node NODE`,
+    });
+  const node = findByNameOrId("node", state.node.values(), chosen);
+  if (presence.get(node.id) === "ready") return node;
+  throw new DavitError("unavailable", `${prefix}: ${node.name} does not answer`, { hint: "see davit node ls" });
+}
+
+/** The result is the volume that gets the data. Volumes that one service mounts change their node together. */
+export function useVolumeData(input: UseInput): Command<Volume> {
+  return (state, context) => {
+    const world = input.worldOf(state);
+    const node = nodeWithStaleData(world, input);
+    const named = resolveDataVolume(state, input.ref, "use the data of");
+    const prefix = `cannot use ${named.name} on ${node.name}`;
+    if (!input.namesOnNode.has(named.name))
+      throw new DavitError("conflict", `${prefix}: that node has no such data`, {
+        hint: "davit volume ls lists the copies",
+      });
+    const volume =
+      named.replacedIn === undefined ? named : findByNameOrId("volume", state.volume.values(), named.replacedIn);
+    const hold = clusterOf(state).awaitedNodes === undefined ? undefined : volumeHold(state, volume);
+    if (hold !== undefined) throw new DavitError("conflict", `${prefix}: ${hold.reason}`, { hint: hold.hint });
+    const volumes = volumesToSwitch(state, volume, node.id);
+    if ([volume, ...volumes].some(({ id }) => transferOf(state, id) !== undefined))
+      throw new DavitError("conflict", `${prefix}: a transfer of its data is in progress`, {
+        hint: "see davit volume ls",
+      });
+    const lacking = volumes.find((member) => member !== volume && !input.namesOnNode.has(member.name));
+    if (lacking !== undefined)
+      throw new DavitError("conflict", `${prefix}: its services also need ${lacking.name}, which is not there`, {
+        hint: `to keep the current node, export the data and import it: davit volume export ${named.name} --node ${node.name} | davit volume import ${volume.name}`,
+      });
+    checkServicesFit(world, context.nowMs, volumes, node, prefix);
+    return named === volume
+      ? useOldCopy(state, context, { volume, volumes, node }, prefix)
+      : useReplacedData(state, context, { volume, replaced: named, node }, prefix);
+  };
+}
+
+function checkServicesFit(world: World, nowMs: number, volumes: readonly Volume[], node: Node, prefix: string): void {
+  const isMoving = volumes.some(({ id }) => world.state.volumePin.get(id)?.nodeIds.includes(node.id) !== true);
+  const reason = isMoving
+    ? targetNodeProblem(
+        world,
+        nowMs,
+        volumes.map(({ id }) => id),
+        node.id,
+      )
+    : undefined;
+  if (reason !== undefined)
+    throw new DavitError("conflict", `${prefix}: ${reason}`, {
+      hint: "davit service explain SERVICE shows what its tasks need",
+    });
+}
+
+function useOldCopy(
+  state: State,
+  { nowMs, newId }: CommandContext,
+  { volume, volumes, node }: { readonly volume: Volume; readonly volumes: readonly Volume[]; readonly node: Node },
+  prefix: string,
+): CommandOutcome<Volume> {
+  if (isMountedGlobally(state, volume))
+    throw new DavitError("conflict", `${prefix}: a global service has separate data on each node`, {
+      hint: "to delete its old copies, run davit volume prune",
+    });
+  if (volumes.length === 0) return unchanged(volume);
+  const changeSet = new ChangeSet();
+  for (const member of volumes) {
+    const { id, name } = member;
+    if (volumeReplicaOf(state, id)?.arrivedAtMs !== undefined && volumeReplicaOf(state, id)?.nodeId === node.id)
+      throw new DavitError("unavailable", `${prefix}: a newer copy is replacing it`, { hint: "try again in a moment" });
+    for (const change of cancelDeletionOn(state, name, { nodeId: node.id, isConnected: true }, prefix))
+      changeSet.change(change);
+    switchData(state, changeSet, member, { to: node.id, generation: newId(), nowMs, exists: true });
+    const message = `volume ${name} is used on ${node.name} from now on; its other copies stay until davit volume prune`;
+    changeSet.event({ type: "volume.located", subject: { kind: "volume", id, name }, message });
+  }
+  return changeSet.finish(volume);
+}
+
+/** Replaced data returns as an import does, with the volume that holds it in the place of the staging volume. */
+function useReplacedData(
+  state: State,
+  { nowMs, newId }: CommandContext,
+  { volume, replaced, node }: { readonly volume: Volume; readonly replaced: Volume; readonly node: Node },
+  prefix: string,
+): CommandOutcome<Volume> {
+  if ((state.nodeStatus.get(node.id)?.protocol ?? 1) < FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS)
+    throw new DavitError("not_supported", `${prefix}: its agent is too old`, {
+      hint: "run davit upgrade, then try again",
+    });
+  const hold = volumeHold(state, volume);
+  if (hold !== undefined) throw new DavitError("conflict", `${prefix}: ${hold.reason}`, { hint: hold.hint });
+  checkNoPendingDeletion(state, volume.name, node.id, prefix);
+  const { id, name } = volume;
+  const changeSet = new ChangeSet();
+  changeSet.change({
+    op: "put",
+    kind: "volumeTransfer",
+    record: {
+      id: newId(),
+      volumeIds: [id],
+      to: node.id,
+      startedAtMs: nowMs,
+      isHeld: true,
+      sourceVolume: replaced.name,
+    },
+  });
+  const message = `volume ${name} gets the data of ${replaced.name} back on ${node.name}`;
+  changeSet.event({ type: "volume.importing", subject: { kind: "volume", id, name }, message });
+  return changeSet.finish(volume);
+}

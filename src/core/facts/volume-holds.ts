@@ -1,0 +1,42 @@
+// Tells whether a volume is on hold because davit does not know which copy of its data is the newest. No new task gets
+// such a volume, and its data is not copied or pruned. Running tasks continue. Pure.
+
+import { DavitError } from "../model/errors.ts";
+import type { Volume } from "../model/records.ts";
+import type { State } from "../model/world.ts";
+import { uncopyableReason } from "./volume-transfers.ts";
+
+export type VolumeHold = { readonly reason: string; readonly hint: string };
+
+/** Whether nodes record the history of this volume's data, and the coordinator compares it. */
+export function hasHistory(volume: Volume): boolean {
+  return uncopyableReason(volume) === undefined && volume.perReplica !== true && volume.replacedIn === undefined;
+}
+
+export function volumeHold(state: State, volume: Volume): VolumeHold | undefined {
+  const [cluster] = state.cluster.values();
+  const conflict = state.volumePin.get(volume.id)?.conflict;
+  const awaitedNodes = cluster?.awaitedNodes;
+  if ((awaitedNodes === undefined && conflict === undefined) || !hasHistory(volume)) return undefined;
+  const choose = `davit volume use ${volume.name} --node NODE`;
+  if (awaitedNodes !== undefined)
+    return {
+      reason: `the coordinator was restored, and ${awaitedNodes.join(", ")} may have newer data`,
+      hint: `wait until every node has answered. If one is gone for good, run davit node confirm-dead ${awaitedNodes.length === 1 ? awaitedNodes.join() : "NODE"}`,
+    };
+  if (conflict?.kind === "missing")
+    return {
+      reason: `newer data may be on ${conflict.nodes.join(", ") || "a node that has not answered"}`,
+      hint: `bring that node back, or add it again with davit node add. If it is gone for good, compare the copies in davit volume ls, and choose one: ${choose}`,
+    };
+  return {
+    reason: `the copies on ${conflict?.nodes.join(" and ")} may each have writes that the other lacks`,
+    hint: `compare the copies in davit volume ls, and choose one: ${choose}. The others stay until davit volume prune`,
+  };
+}
+
+/** Throws `conflict` if the volume is on hold. */
+export function checkNotOnHold(state: State, volume: Volume, prefix: string): void {
+  const hold = volumeHold(state, volume);
+  if (hold !== undefined) throw new DavitError("conflict", `${prefix}: ${hold.reason}`, { hint: hold.hint });
+}

@@ -1,0 +1,28 @@
+// Lists the ways to go on when a volume's current data is out of reach, best first: the second copy, a backup, old data,
+// and an empty volume last. Pure.
+
+import type { VolumeView } from "../../contract/volumes.ts";
+import { formatSpan } from "../facts/rollouts.ts";
+
+/** Returns a phrase that begins with "run". `node` is the node to restore or start on, if it is not the user's choice. */
+export function recoveryAdvice(volume: VolumeView, nowMs: number, node?: string): string {
+  const { name, copy, backup, oldOn = [], lastUsed = [] } = volume;
+  const ageOf = (time: string): string => formatSpan(Math.max(0, Math.round((nowMs - Date.parse(time)) / 1_000)) * 1_000);
+  const oldCopies = oldOn.map((oldNode) => {
+    const at = lastUsed.find((entry) => entry.node === oldNode)?.at;
+    return `davit volume use ${name} --node ${oldNode} (an old copy${at === undefined ? "" : `, last used ${ageOf(at)} ago`})`;
+  });
+  const better = [
+    ...(copy?.at === undefined
+      ? []
+      : [`davit volume promote ${name} (the second copy on ${copy.node}, ${ageOf(copy.at)} old)`]),
+    ...(backup?.lastAt === undefined
+      ? []
+      : [`davit volume restore ${name} --node ${node ?? "NODE"} (the last backup, ${ageOf(backup.lastAt)} old)`]),
+    ...oldCopies,
+  ];
+  const empty = `davit volume forget ${name}${node === undefined ? "" : ` --node ${node}`}`;
+  return better.length === 0
+    ? `run ${empty} (an empty volume: davit knows of no other copy and no backup)`
+    : `run ${better.join(", or ")}. As a last resort, run ${empty} (an empty volume)`;
+}

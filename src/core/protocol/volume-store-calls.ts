@@ -1,0 +1,62 @@
+// Defines the requests with which the coordinator lists a node's volumes, records their history, and turns staged data
+// into a volume's data. Data only.
+
+import type { DataHistory, Lineage } from "../model/data-history.ts";
+
+/** A Docker volume on a node. */
+export type StoredVolume = {
+  readonly name: string;
+  /** Absent if no agent has recorded one, or if davit 0.2.0 has replaced the data since. */
+  readonly history?: DataHistory;
+  readonly labels: Readonly<Record<string, string>>;
+  /** When the volume's top folder last changed. Absent if the agent is too old to report it. */
+  readonly modifiedAtMs?: number;
+  /** Set if a driver or a mount option keeps the data elsewhere. Such a volume has no history. */
+  readonly isMounted?: true;
+};
+
+export type ListVolumesResponse = { readonly volumes: readonly StoredVolume[] };
+
+/** The role that the coordinator gives to the data of a volume on a node. */
+export type RoleAssignment =
+  | { readonly role: "primary"; readonly lineage?: Lineage }
+  /** Only for a replica that has no history, because davit 0.2.0 made it. */
+  | { readonly role: "replica"; readonly lineage: Lineage; readonly dataId: string }
+  | { readonly role: "stale"; readonly supersededBy: NonNullable<DataHistory["supersededBy"]> };
+
+export type AssignRoleRequest = { readonly volume: string; readonly assignment: RoleAssignment };
+
+/** What a staging volume holds. */
+export type StagedContent =
+  /**
+   * A copy of another node's data, for a move or a replica. It becomes a replica in both cases, so a move that is
+   * interrupted before its commit changes nothing about which data is current.
+   */
+  | { readonly kind: "copy"; readonly source: DataHistory; readonly copiedAtMs: number }
+  /** Imported, restored or reactivated data. It becomes the primary data. */
+  | { readonly kind: "new"; readonly lineage: Lineage };
+
+export type ActivateRequest = {
+  readonly volume: string;
+  /** The labels for the volume, if it has to be created. */
+  readonly labels: Readonly<Record<string, string>>;
+  readonly staging: string;
+  readonly content: StagedContent;
+  /** Lets a retry detect that an earlier attempt has completed. */
+  readonly operationId: string;
+  /** The name of the volume that receives the replaced data. */
+  readonly keepAs: string;
+  /**
+   * What the coordinator knows about data without a history under this name: it is a replica, other data of this
+   * volume, or unknown. Unknown data is not touched, and the request fails.
+   */
+  readonly existingData: "replica" | "known" | "unknown";
+  /** Set if a sync stages nothing when the volume on this node already equals its source. */
+  readonly mayBeUnchanged?: true;
+};
+
+/** `keptAs` names the volume that holds the replaced data. It is absent if nothing had to be kept. */
+export type ActivateResponse = { readonly keptAs?: string };
+
+/** The error message of an activation whose staging volume no longer exists. */
+export const STAGED_DATA_MISSING_MESSAGE = "the new data is not there any more";

@@ -1,0 +1,35 @@
+// Puts all volumes of a restored state on hold until the nodes have reported their data, because any volume may have
+// moved since the backup. Also ends the volume work that was in progress at the time of the backup. Pure.
+
+import { clusterOf } from "../facts/nodes.ts";
+import type { Change } from "../model/records.ts";
+import type { UncheckedHost } from "../model/volume-pin.ts";
+import { applyChanges, copyState, type State } from "../model/world.ts";
+import type { Adoption } from "./adopt.ts";
+import { agreedRoutes, type NodeReports } from "./reports.ts";
+
+export function holdVolumes(backup: State, reports: NodeReports, adoption: Adoption): Adoption {
+  const state = copyState(backup);
+  applyChanges(state, adoption.changes);
+  const nodes = [...state.node.values()];
+  const uncheckedHosts = agreedRoutes(reports)
+    .flatMap((section) => (section.kind === "mesh" ? section.nodes : []))
+    .filter(({ nodeId }) => !state.node.has(nodeId))
+    .map(({ name, endpoint }): UncheckedHost => ({ name, host: endpoint.host, isUnknown: true }));
+  const awaitedNodes = nodes.map(({ name }) => name).sort();
+  const changes: Change[] = [
+    { op: "put", kind: "cluster", record: { ...clusterOf(state), awaitedNodes, uncheckedHosts } },
+  ];
+  for (const id of state.volumeTransfer.keys()) changes.push({ op: "delete", kind: "volumeTransfer", id });
+  for (const { arrivedAtMs, stagedHistories: _histories, ...record } of state.volumeCopy.values())
+    if (arrivedAtMs !== undefined) changes.push({ op: "put", kind: "volumeCopy", record });
+  const silentNodes = nodes.filter(({ id, confirmedDeadAtMs }) => !reports.has(id) && confirmedDeadAtMs === undefined);
+  const notes = [...adoption.notes];
+  if (state.volumeTransfer.size > 0)
+    notes.push("the moves and imports of volumes that were in progress at the time of the backup are cancelled");
+  if (silentNodes.length > 0 && state.volume.size > 0)
+    notes.push(
+      `no new task gets a volume until ${silentNodes.map(({ name }) => name).join(", ")} ${silentNodes.length === 1 ? "has" : "have"} answered, because newer data may be there. If a node is gone for good: davit node confirm-dead NODE`,
+    );
+  return { changes: [...adoption.changes, ...changes], notes };
+}

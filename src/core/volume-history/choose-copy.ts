@@ -1,0 +1,88 @@
+// Decides which copy of a volume's data is current, by comparing the histories on the nodes with the volume's pin.
+// Normally the pin is right, and the histories only reveal a conflict. After a restore of the coordinator the pin may be
+// out of date, so the histories decide. Pure.
+
+import { includesGeneration, type Lineage, lineagesOf, mayUseData } from "../model/data-history.ts";
+import type { NodeId } from "../model/ids.ts";
+import type { VolumePin } from "../model/volume-pin.ts";
+import type { DataCopy } from "./inventory.ts";
+
+export type Choice =
+  /** The pin needs no new generation. */
+  | { readonly kind: "unchanged" }
+  /** The data on this node is current. It starts a generation that supersedes all reported ones. */
+  | { readonly kind: "use"; readonly nodeId: NodeId }
+  /** Several copies may have writes that the others lack. */
+  | { readonly kind: "diverged"; readonly nodeIds: readonly NodeId[] }
+  /** The newest generation is on a node that has not answered. `nodes` has its name, if a history records it. */
+  | { readonly kind: "missing"; readonly nodes: readonly string[] };
+
+const UNCHANGED: Choice = { kind: "unchanged" };
+
+export function reportedLineages(copies: readonly DataCopy[]): readonly Lineage[] {
+  return copies.flatMap(({ history }) => (history === undefined ? [] : lineagesOf(history)));
+}
+
+/**
+ * Checks a pin that the coordinator has kept without a gap. A pin without a lineage is new, or davit 0.2.0 wrote it. Its
+ * data then supersedes whatever the histories say, because 0.2.0 does not update them.
+ */
+export function confirmPin({ nodeIds: [nodeId], old = [], lineage }: VolumePin, copies: readonly DataCopy[]): Choice {
+  const current = copies.find((copy) => copy.nodeId === nodeId);
+  if (current === undefined) return UNCHANGED;
+  if (lineage === undefined) return { kind: "use", nodeId: current.nodeId };
+  const isKnown = ({ generation }: Lineage): boolean => includesGeneration(lineage, generation);
+  const isUnknownToCurrent = (other: Lineage): boolean =>
+    !isKnown(other) && !includesGeneration(current.history?.lineage, other.generation);
+  // The nodes in `old` have data that a user or a move gave up, unless their history proves that it is newer.
+  const rivals = copies.filter((copy) =>
+    reportedLineages([copy])
+      .filter(isUnknownToCurrent)
+      .some((other) => !old.includes(copy.nodeId) || other.supersedes.includes(lineage.generation)),
+  );
+  const isRefused = current.history !== undefined && !mayUseData(current.history, lineage);
+  if (isRefused || rivals.length > 0)
+    return { kind: "diverged", nodeIds: [...new Set([current, ...rivals].map((copy) => copy.nodeId))] };
+  return reportedLineages(copies).every(isKnown) ? UNCHANGED : { kind: "use", nodeId: current.nodeId };
+}
+
+/**
+ * Finds the newest data when the pin may be out of date. `busyNodeIds` are the nodes on which a task runs with the
+ * volume. `copies` must contain only data of this cluster.
+ */
+export function findNewest(pin: VolumePin, copies: readonly DataCopy[], busyNodeIds: readonly NodeId[]): Choice {
+  const lineages = [...reportedLineages(copies), ...(pin.lineage === undefined ? [] : [pin.lineage])];
+  const heads = new Set(
+    lineages
+      .map(({ generation }) => generation)
+      .filter((generation) => !lineages.some(({ supersedes }) => supersedes.includes(generation))),
+  );
+  const isPinCurrent = heads.size === 0 || heads.has(pin.lineage?.generation ?? "");
+  const candidates = new Set(isPinCurrent ? pin.nodeIds : []);
+  for (const { nodeId, history } of copies) {
+    const isBusy = busyNodeIds.includes(nodeId);
+    // Data without a history that the pin does not list was delivered by davit 0.2.0 after the backup.
+    const isUnlisted = ![...pin.nodeIds, ...(pin.old ?? [])].includes(nodeId) && busyNodeIds.length === 0;
+    const isPinnedByOldVersion = pin.lineage === undefined && pin.nodeIds.includes(nodeId);
+    const isCandidate =
+      history === undefined
+        ? isBusy || isUnlisted || isPinnedByOldVersion
+        : history.role === "primary" && (isBusy || heads.has(history.lineage.generation));
+    if (isCandidate) candidates.add(nodeId);
+  }
+  const nodeIds = [...candidates].sort();
+  if (nodeIds.length > 1) return { kind: "diverged", nodeIds };
+  const [nodeId] = nodeIds;
+  const chosen = copies.find((copy) => copy.nodeId === nodeId);
+  const isCovered = (head: string): boolean =>
+    head === chosen?.history?.lineage.generation || (isPinCurrent && head === pin.lineage?.generation);
+  const missingHeads = [...heads].filter((head) => !isCovered(head));
+  if (missingHeads.length > 0) return { kind: "missing", nodes: recordedNodesOf(copies, missingHeads) };
+  return chosen === undefined ? UNCHANGED : { kind: "use", nodeId: chosen.nodeId };
+}
+
+function recordedNodesOf(copies: readonly DataCopy[], generations: readonly string[]): readonly string[] {
+  const successors = copies.flatMap(({ history }) => history?.supersededBy ?? []);
+  const names = successors.flatMap(({ lineage, node }) => (generations.includes(lineage.generation) && node) || []);
+  return [...new Set(names)].sort();
+}

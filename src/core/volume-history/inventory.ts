@@ -1,0 +1,48 @@
+// Defines the inventories in which nodes list their volumes, and tells when an inventory is out of date. Pure.
+
+import type { NodeId } from "../model/ids.ts";
+import type { State } from "../model/world.ts";
+import type { StoredVolume } from "../protocol/volume-store-calls.ts";
+
+/** The volumes of a node by name. Undefined if its agent is too old to list them. */
+export type Inventory = ReadonlyMap<string, StoredVolume> | undefined;
+/** The current inventories of the nodes that have answered. */
+export type Inventories = ReadonlyMap<NodeId, Inventory>;
+
+/** The data that one node has under a volume's name. */
+export type DataCopy = StoredVolume & { readonly nodeId: NodeId };
+
+export function copiesOf(inventories: Inventories, name: string): readonly DataCopy[] {
+  return [...inventories]
+    .flatMap(([nodeId, inventory]) => {
+      const stored = inventory?.get(name);
+      return stored === undefined ? [] : [{ ...stored, nodeId }];
+    })
+    .sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
+}
+
+/** Whether the node has listed its volumes, and this one is not among them. */
+export function isAbsent(inventories: Inventories, nodeId: NodeId, name: string): boolean {
+  return inventories.get(nodeId)?.has(name) === false;
+}
+
+/**
+ * Returns a key for each node that changes whenever the state shows that the node's volumes may have changed. An
+ * inventory is valid only while the key is the same as when it was requested.
+ */
+export function inventoryKeys(state: State): ReadonlyMap<NodeId, string> {
+  const parts = new Map<NodeId, string[]>();
+  for (const { id } of state.node.values()) parts.set(id, [String(state.nodeStatus.get(id)?.protocol)]);
+  const add = (nodeIds: readonly (NodeId | undefined)[], ...values: readonly unknown[]): void => {
+    for (const nodeId of nodeIds) if (nodeId !== undefined) parts.get(nodeId)?.push(JSON.stringify(values));
+  };
+  for (const { id, nodeIds, madeOn = [], old = [], lineage } of state.volumePin.values())
+    add([...nodeIds, ...old], id, nodeIds, madeOn, lineage?.generation);
+  for (const { id, nodeId, atMs, arrivedAtMs } of state.volumeCopy.values()) add([nodeId], id, atMs, arrivedAtMs);
+  for (const { id, from, to } of state.volumeTransfer.values()) add([from, to], id);
+  for (const { id, copies } of state.volumeDeletion.values()) for (const { nodeId } of copies) add([nodeId], id);
+  // A node rejects a task if its volume is gone or superseded.
+  for (const { id, nodeId, volumes } of state.task.values())
+    if (volumes.length > 0 && state.taskStatus.get(id)?.state === "rejected") add([nodeId], id);
+  return new Map([...parts].map(([id, values]) => [id, values.join()]));
+}

@@ -1,0 +1,56 @@
+// Finds the histories on nodes that do not yet record the coordinator's decisions, such as that a move has superseded
+// the data on its source node. Pure.
+
+import { nodeName } from "../commands/volumes/volume-deletions.ts";
+import { isMountedGlobally } from "../commands/volumes/volume-users.ts";
+import { hasHistory, volumeHold } from "../facts/volume-holds.ts";
+import { volumeReplicaOf } from "../facts/volume-replicas.ts";
+import { transferOf } from "../facts/volume-transfers.ts";
+import { includesGeneration, isNewChoice } from "../model/data-history.ts";
+import type { NodeId } from "../model/ids.ts";
+import type { Volume } from "../model/records.ts";
+import type { State } from "../model/world.ts";
+import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../protocol/agent-features.ts";
+import type { AssignRoleRequest, RoleAssignment } from "../protocol/volume-store-calls.ts";
+import type { Inventories } from "./inventory.ts";
+
+export function pendingRoles(state: State, inventories: Inventories, nodeId: NodeId): readonly AssignRoleRequest[] {
+  if ((state.nodeStatus.get(nodeId)?.protocol ?? 1) < FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS) return [];
+  return [...state.volume.values()].flatMap((volume) => {
+    const assignment = pendingRole(state, inventories, volume, nodeId);
+    return assignment === undefined ? [] : [{ volume: volume.name, assignment }];
+  });
+}
+
+function pendingRole(
+  state: State,
+  inventories: Inventories,
+  volume: Volume,
+  nodeId: NodeId,
+): RoleAssignment | undefined {
+  const stored = inventories.get(nodeId)?.get(volume.name);
+  const { lineage, nodeIds = [], old = [] } = state.volumePin.get(volume.id) ?? {};
+  if (stored === undefined || stored.isMounted === true || lineage === undefined || !hasHistory(volume))
+    return undefined;
+  const isInFlux = volumeHold(state, volume) !== undefined || transferOf(state, volume.id) !== undefined;
+  if (isInFlux || isMountedGlobally(state, volume)) return undefined;
+  const { history } = stored;
+  if (nodeIds.includes(nodeId))
+    return history === undefined || isNewChoice(history, lineage) ? { role: "primary", lineage } : undefined;
+  if (!old.includes(nodeId)) return undefined;
+  const [primaryNodeId] = nodeIds;
+  const replica = volumeReplicaOf(state, volume.id);
+  if (replica?.nodeId === nodeId && history?.role !== "primary") {
+    const dataId = primaryNodeId && inventories.get(primaryNodeId)?.get(volume.name)?.history?.dataId;
+    const isComplete = replica.atMs !== undefined && replica.arrivedAtMs === undefined;
+    return history === undefined && dataId !== undefined && isComplete
+      ? { role: "replica", lineage, dataId }
+      : undefined;
+  }
+  const isSuperseded =
+    history === undefined ||
+    (history.role === "primary" && lineage.supersedes.includes(history.lineage.generation)) ||
+    (history.role === "replica" && includesGeneration(lineage, history.lineage.generation));
+  const node = primaryNodeId === undefined ? {} : { node: nodeName(state, primaryNodeId) };
+  return isSuperseded ? { role: "stale", supersededBy: { lineage, ...node } } : undefined;
+}

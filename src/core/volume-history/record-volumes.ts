@@ -1,0 +1,60 @@
+// Creates records for data that nodes report and the coordinator does not know: volumes that are newer than a restored
+// backup, and data that an activation has set aside. Pure.
+
+import { recordReplacedData } from "../commands/volumes/replaced-data.ts";
+import { clusterOf } from "../facts/nodes.ts";
+import type { Node, Volume } from "../model/records.ts";
+import { parseStagingName } from "../model/staging-volume.ts";
+import type { StoredVolume } from "../protocol/volume-store-calls.ts";
+import type { Review } from "./review-volume.ts";
+
+/** Matches the name of a per-replica volume, such as `shop_data.2`. */
+const PER_REPLICA_NAME = /^(.+)\.([1-9]\d*)$/;
+
+function isReplacedData({ name, history }: StoredVolume): boolean {
+  return history !== undefined && history.volume !== name;
+}
+
+/** Records this cluster's unknown volumes on these nodes, without an owner. The stack that declares one takes it over. */
+export function recordUnknownVolumes(review: Review, nodes: readonly Node[]): readonly Volume[] {
+  const { state, inventories, changeSet, nowMs, newId } = review;
+  const volumesByName = new Map([...state.volume.values()].map((volume) => [volume.name, volume]));
+  const create = (name: string, fields: Partial<Volume>): Volume => {
+    const spec = { name, driver: "local", driverOpts: {}, labels: {}, external: false, ...fields };
+    const volume: Volume = { ...spec, id: newId(), createdAtMs: nowMs, index: 1 };
+    changeSet.create("volume", volume);
+    volumesByName.set(name, volume);
+    return volume;
+  };
+  const created: Volume[] = [];
+  for (const stored of nodes.flatMap(({ id }) => [...(inventories.get(id)?.values() ?? [])])) {
+    const { name, history, labels, isMounted } = stored;
+    const isOwn = history !== undefined || labels["davit.cluster"] === clusterOf(state).id;
+    const isKnown = volumesByName.has(name) || state.volumeDeletion.has(name) || parseStagingName(name) !== undefined;
+    if (!isOwn || isKnown || isMounted === true || isReplacedData(stored)) continue;
+    const [, of, slot] = PER_REPLICA_NAME.exec(name) ?? [];
+    const template = of === undefined ? undefined : (volumesByName.get(of) ?? create(of, { perReplica: true }));
+    created.push(
+      create(name, template?.perReplica === true ? { replica: { of: template.name, slot: Number(slot) } } : {}),
+    );
+  }
+  return created;
+}
+
+/** Records replaced data, so that users can list it, bring it back and prune it. */
+export function recordReplacedVolumes({ state, inventories, changeSet, nowMs, newId }: Review): void {
+  const volumesByName = new Map([...state.volume.values()].map((volume) => [volume.name, volume]));
+  const recordedNames = new Set<string>();
+  for (const [nodeId, inventory] of inventories) {
+    // A transfer records the data that it replaces when it completes.
+    if ([...state.volumeTransfer.values()].some(({ to }) => to === nodeId)) continue;
+    for (const stored of inventory?.values() ?? []) {
+      const { name, history } = stored;
+      const isKnown = volumesByName.has(name) || recordedNames.has(name) || state.volumeDeletion.has(name);
+      if (history === undefined || !isReplacedData(stored) || isKnown) continue;
+      recordedNames.add(name);
+      const original = volumesByName.get(history.volume) ?? { name: history.volume };
+      recordReplacedData(changeSet, original, { id: newId(), name, nodeId, atMs: nowMs });
+    }
+  }
+}

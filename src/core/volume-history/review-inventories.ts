@@ -1,0 +1,80 @@
+// Brings the coordinator's records of volumes in line with what the nodes report. After a restore of the coordinator,
+// all volumes stay on hold until every node has answered or is confirmed dead. Pure.
+
+import { ChangeSet } from "../commands/change-set.ts";
+import type { CommandContext, CommandOutcome } from "../commands/command.ts";
+import { nodeName } from "../commands/volumes/volume-deletions.ts";
+import { clusterOf } from "../facts/nodes.ts";
+import { hasHistory } from "../facts/volume-holds.ts";
+import { deepEqual } from "../model/canonical.ts";
+import type { Cluster, Node } from "../model/records.ts";
+import type { UncheckedHost } from "../model/volume-pin.ts";
+import type { VolumeReplica } from "../model/volume-replica.ts";
+import type { State } from "../model/world.ts";
+import { type Inventories, isAbsent } from "./inventory.ts";
+import { recordReplacedVolumes, recordUnknownVolumes } from "./record-volumes.ts";
+import { type Review, reviewVolume } from "./review-volume.ts";
+
+export function reviewInventories(
+  state: State,
+  inventories: Inventories,
+  { nowMs, newId }: Pick<CommandContext, "nowMs" | "newId">,
+): CommandOutcome<void> {
+  const changeSet = new ChangeSet();
+  const { awaitedNodes, uncheckedHosts = [], ...cluster } = clusterOf(state);
+  const putCluster = (record: Cluster): void => {
+    if (!deepEqual(record, clusterOf(state))) changeSet.change({ op: "put", kind: "cluster", record });
+  };
+  const nodes = [...state.node.values()];
+  const silentNodes = nodes.filter(({ id }) => !inventories.has(id));
+  const isAfterRestore = awaitedNodes !== undefined;
+  const stillAwaited = silentNodes.filter(({ confirmedDeadAtMs }) => confirmedDeadAtMs === undefined);
+  if (isAfterRestore && stillAwaited.length > 0) {
+    putCluster({ ...clusterOf(state), awaitedNodes: stillAwaited.map(({ name }) => name).sort() });
+    return changeSet.finish(undefined);
+  }
+  const answeredNodes = nodes.filter(({ id }) => inventories.has(id));
+  const remainingHosts: readonly UncheckedHost[] = [
+    ...uncheckedHosts.filter((host) => !answeredNodes.some((node) => isHost(node, host))),
+    ...(isAfterRestore ? silentNodes.map(({ name, address }) => ({ name, host: address.host })) : []),
+  ];
+  putCluster({ ...cluster, ...(remainingHosts.length === 0 ? {} : { uncheckedHosts: remainingHosts }) });
+  const unknownNodes = remainingHosts.filter(({ isUnknown }) => isUnknown === true).map(({ name }) => name);
+  const review: Review = { state, inventories, changeSet, nowMs, newId, unknownNodes };
+  for (const replica of state.volumeCopy.values()) if (!isAfterRestore) reviewReplica(review, replica);
+  for (const volume of state.volume.values()) if (hasHistory(volume)) reviewVolume(review, volume, isAfterRestore);
+  const newlyChecked = answeredNodes.filter(
+    (node) => isAfterRestore || uncheckedHosts.some((host) => isHost(node, host)),
+  );
+  for (const volume of recordUnknownVolumes(review, newlyChecked)) reviewVolume(review, volume, true);
+  recordReplacedVolumes(review);
+  return changeSet.finish(undefined);
+}
+
+function isHost({ name, address }: Node, host: UncheckedHost): boolean {
+  return name === host.name || address.host === host.host;
+}
+
+/** Returns the names of the replica's volumes that its node no longer has. */
+export function lostReplicaVolumes(
+  state: State,
+  { volumeIds, hasEmptyVolumes }: VolumeReplica,
+  isGone: (name: string) => boolean,
+): readonly string[] {
+  const names = volumeIds.flatMap((id) => state.volume.get(id)?.name ?? []);
+  const missing = names.filter(isGone);
+  // Replicas made by davit 0.2.0 omit empty volumes, so some of their volumes may never have existed.
+  return hasEmptyVolumes === true || missing.length === names.length ? missing : [];
+}
+
+/** No container mounts a replica, so `docker volume prune --all` deletes it. It then counts as not made yet. */
+function reviewReplica({ state, inventories, changeSet }: Review, replica: VolumeReplica): void {
+  const { id, volumeIds, nodeId, atMs, arrivedAtMs } = replica;
+  if (atMs === undefined || arrivedAtMs !== undefined) return;
+  const [name] = lostReplicaVolumes(state, replica, (volume) => isAbsent(inventories, nodeId, volume));
+  if (name === undefined) return;
+  const failure = `${nodeName(state, nodeId)} no longer has ${name}: it was deleted outside davit`;
+  changeSet.change({ op: "put", kind: "volumeCopy", record: { id, volumeIds, nodeId, failure } });
+  const subject = { kind: "volume", id, name: state.volume.get(id)?.name ?? name };
+  changeSet.event({ type: "volume.copy_failed", subject, message: `the second copy is gone: ${failure}` });
+}

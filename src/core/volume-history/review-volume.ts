@@ -1,0 +1,171 @@
+// Updates the pin of one volume from the inventories of the nodes: where its current data is, which nodes have stale
+// data, and whether it is gone or in conflict. Pure.
+
+import type { ChangeSet } from "../commands/change-set.ts";
+import { putPin, repin } from "../commands/volumes/node-data.ts";
+import { nodeName } from "../commands/volumes/volume-deletions.ts";
+import { isMountedGlobally } from "../commands/volumes/volume-users.ts";
+import { stopTasksOnOtherNodes } from "../commands/volumes/volumes.ts";
+import { clusterOf } from "../facts/nodes.ts";
+import { volumeReplicaOf } from "../facts/volume-replicas.ts";
+import { transferOf } from "../facts/volume-transfers.ts";
+import { deepEqual } from "../model/canonical.ts";
+import { includesGeneration } from "../model/data-history.ts";
+import type { IdSource, NodeId } from "../model/ids.ts";
+import type { Volume } from "../model/records.ts";
+import type { VolumePin } from "../model/volume-pin.ts";
+import type { State } from "../model/world.ts";
+import { type Choice, confirmPin, findNewest, reportedLineages } from "./choose-copy.ts";
+import { copiesOf, type DataCopy, type Inventories, isAbsent } from "./inventory.ts";
+
+export type Review = {
+  readonly state: State;
+  readonly inventories: Inventories;
+  readonly changeSet: ChangeSet;
+  readonly nowMs: number;
+  readonly newId: IdSource;
+  /** The names of nodes that joined after the restored backup was made, and have not been added again. */
+  readonly unknownNodes: readonly string[];
+};
+
+/** `isAfterRestore` means that the pin may be out of date, and that every node has answered or is confirmed dead. */
+export function reviewVolume(review: Review, volume: Volume, isAfterRestore: boolean): void {
+  const { state, inventories, changeSet } = review;
+  const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
+  const copies = copiesOf(inventories, volume.name);
+  const isPinSuspect = isAfterRestore || pin.conflict?.kind === "missing";
+  if (transferOf(state, volume.id) !== undefined || copies.some(({ isMounted }) => isMounted === true)) return;
+  let next = pin;
+  if (isMountedGlobally(state, volume)) next = withoutConflict(pin);
+  else if (isPinSuspect) next = afterRestore(review, volume, pin, copies);
+  else if (pin.nodeIds.length <= 1) {
+    // Only a user ends a conflict between copies.
+    const choice = pin.conflict === undefined ? confirmPin(pin, copies) : ({ kind: "unchanged" } as const);
+    next = withReportedCopies(review, volume, applyChoice(review, volume, pin, copies, choice), copies);
+  }
+  if (!deepEqual(putPin(next), putPin(pin))) changeSet.change(putPin(next));
+}
+
+function withoutConflict({ conflict: _conflict, ...pin }: VolumePin): VolumePin {
+  return pin;
+}
+
+function afterRestore(review: Review, volume: Volume, pin: VolumePin, allCopies: readonly DataCopy[]): VolumePin {
+  const { state, inventories, unknownNodes } = review;
+  const clusterId = clusterOf(state).id;
+  const copies = allCopies.filter(
+    ({ nodeId, history, labels }) =>
+      history !== undefined || labels["davit.cluster"] === clusterId || pin.nodeIds.includes(nodeId),
+  );
+  const busyNodeIds = busyNodesOf(state, volume).filter((nodeId) => inventories.has(nodeId));
+  const newest = findNewest(pin, copies, busyNodeIds);
+  const awaitsUnknownNode = unknownNodes.length > 0 && busyNodeIds.length === 0 && newest.kind !== "diverged";
+  const isAwaitingAnswer = [...state.node.values()].some(
+    ({ id, confirmedDeadAtMs }) => confirmedDeadAtMs === undefined && !inventories.has(id),
+  );
+  if (isAwaitingAnswer) return pin;
+  // A node that has not answered may have newer data than the pin says. It is listed again when it answers.
+  const old = (pin.old ?? []).filter((nodeId) => inventories.has(nodeId) || !state.node.has(nodeId));
+  const choice: Choice =
+    awaitsUnknownNode && newest.kind !== "missing" ? { kind: "missing", nodes: unknownNodes } : newest;
+  const next = applyChoice(review, volume, { ...pin, old }, copies, choice);
+  if (choice.kind !== "use" && choice.kind !== "unchanged") return withReportedCopies(review, volume, next, copies);
+  relocateReplica(review, volume, next, copies);
+  return withReportedCopies(review, volume, withoutConflict(next), copies);
+}
+
+function busyNodesOf({ task, taskStatus }: State, { name }: Volume): readonly NodeId[] {
+  return [...task.values()].flatMap(({ id, nodeId, desired, volumes }) =>
+    nodeId !== undefined && desired === "running" && volumes.includes(name) && taskStatus.get(id)?.state === "running"
+      ? [nodeId]
+      : [],
+  );
+}
+
+function applyChoice(
+  { state, changeSet, nowMs, newId }: Review,
+  volume: Volume,
+  pin: VolumePin,
+  copies: readonly DataCopy[],
+  choice: Choice,
+): VolumePin {
+  const subject = { kind: "volume", id: volume.id, name: volume.name };
+  const lineages = reportedLineages(copies);
+  if (choice.kind === "unchanged") return pin;
+  if (choice.kind === "use") {
+    const { nodeId } = choice;
+    const next = repin(pin, nodeId, newId(), lineages);
+    if (deepEqual(pin.nodeIds, [nodeId])) return { ...withoutConflict(pin), lineage: next.lineage };
+    stopTasksOnOtherNodes(state, changeSet, volume, nodeId, nowMs);
+    const message = `volume ${volume.name} is used on ${nodeName(state, nodeId)}, which has its newest data`;
+    changeSet.event({ type: "volume.located", subject, message });
+    return { ...next, madeOn: [nodeId] };
+  }
+  const nodes = choice.kind === "missing" ? choice.nodes : choice.nodeIds.map((id) => nodeName(state, id)).sort();
+  if (pin.conflict?.kind !== choice.kind) {
+    const message = `volume ${volume.name} waits, because davit cannot tell which copy of its data is the newest: see davit status`;
+    changeSet.event({ type: "volume.conflict", subject, message });
+  }
+  return { ...pin, conflict: { kind: choice.kind, nodes, lineages } };
+}
+
+/** Points the replica record at the node that really has a replica of the current data, or removes the record. */
+function relocateReplica(
+  { state, inventories, changeSet }: Review,
+  volume: Volume,
+  { nodeIds: [primaryNodeId] }: VolumePin,
+  copies: readonly DataCopy[],
+): void {
+  const record = volumeReplicaOf(state, volume.id);
+  if (record === undefined) return;
+  const { id, volumeIds } = record;
+  const dataId = copies.find(({ nodeId }) => nodeId === primaryNodeId)?.history?.dataId;
+  const replicas = copies.filter(
+    ({ history }) => history?.role === "replica" && (dataId === undefined || history.dataId === dataId),
+  );
+  const replica = replicas.find(({ nodeId }) => nodeId === record.nodeId) ?? replicas[0];
+  const atMs = replica?.history?.usedAtMs;
+  if (replica !== undefined && atMs !== undefined) {
+    const { nodeId } = replica;
+    changeSet.change({ op: "put", kind: "volumeCopy", record: { id, volumeIds, nodeId, atMs, hasEmptyVolumes: true } });
+    return;
+  }
+  const recorded = copies.find(({ nodeId }) => nodeId === record.nodeId)?.history;
+  const isUsedOtherwise = record.nodeId === primaryNodeId || (recorded !== undefined && recorded.role !== "replica");
+  if (isUsedOtherwise || !inventories.has(record.nodeId)) changeSet.change({ op: "delete", kind: "volumeCopy", id });
+}
+
+/** Lists the reported copies that are not the current data as stale, and drops those that are gone. */
+function withReportedCopies(
+  { state, inventories }: Review,
+  { name }: Volume,
+  { isMissing: wasMissing, oldUsedAtMs: previousTimes = {}, ...pin }: VolumePin,
+  copies: readonly DataCopy[],
+): VolumePin {
+  const deletions = state.volumeDeletion.get(name)?.copies ?? [];
+  const others = copies.filter(
+    ({ nodeId }) => !pin.nodeIds.includes(nodeId) && !deletions.some((deletion) => deletion.nodeId === nodeId),
+  );
+  const superseded = others.filter(({ history }) =>
+    history === undefined
+      ? pin.conflict !== undefined && pin.conflict.kind === "diverged"
+      : pin.conflict !== undefined || includesGeneration(pin.lineage, history.lineage.generation),
+  );
+  const listed = (pin.old ?? []).filter((nodeId) => !isAbsent(inventories, nodeId, name));
+  const old = [...new Set([...listed, ...superseded.map(({ nodeId }) => nodeId)])];
+  const replicaNodeId = volumeReplicaOf(state, pin.id)?.nodeId;
+  const times = [...old, ...(pin.conflict === undefined ? [] : pin.nodeIds)].flatMap((nodeId) => {
+    const copy = copies.find((other) => other.nodeId === nodeId);
+    const usedAtMs = copy?.history?.usedAtMs ?? copy?.modifiedAtMs ?? previousTimes[nodeId];
+    return usedAtMs === undefined || nodeId === replicaNodeId ? [] : [[nodeId, usedAtMs] as const];
+  });
+  const [nodeId] = pin.madeOn ?? [];
+  const isMissing =
+    nodeId !== undefined && (inventories.has(nodeId) ? isAbsent(inventories, nodeId, name) : wasMissing === true);
+  return {
+    ...pin,
+    old,
+    ...(times.length === 0 ? {} : { oldUsedAtMs: Object.fromEntries(times) }),
+    ...(isMissing ? { isMissing } : {}),
+  };
+}

@@ -1,0 +1,149 @@
+// Tests that a node keeps the data that new data replaces, and refuses tasks on superseded data.
+
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
+import { type DataHistory, type Lineage, nextLineage } from "../../../src/core/model/data-history.ts";
+import type { ActivateRequest } from "../../../src/core/protocol/volume-store-calls.ts";
+import type { EngineVolume } from "../../../src/ports/engine-volumes.ts";
+import { createVolumeDisk } from "../../../workers/agent/volumes/store/volume-disk.ts";
+import { VolumeNode } from "../../fakes/volume-node.ts";
+
+const FIRST = nextLineage("g1");
+const SECOND = nextLineage("g2", FIRST);
+const SOURCE: DataHistory = { volume: "data", dataId: "d", lineage: FIRST, role: "primary" };
+const IMPORT: ActivateRequest = {
+  volume: "data",
+  labels: {},
+  staging: "staging",
+  content: { kind: "new", lineage: SECOND },
+  operationId: "op",
+  keepAs: "data.replaced-op",
+  existingData: "known",
+};
+
+function newNode(): VolumeNode {
+  return new VolumeNode("n1", { nowMs: () => 1_000 });
+}
+
+function admit(node: VolumeNode, lineage?: Lineage, name = "data"): Promise<void> {
+  return node.store.admitTask([{ name, ...(lineage && { lineage }) } as VolumeAssignment]);
+}
+
+async function copy(node: VolumeNode, writes: readonly string[], source = SOURCE): Promise<string | undefined> {
+  node.put("staging", writes);
+  const content = { kind: "copy", source, copiedAtMs: 5 } as const;
+  return (await node.store.activate({ ...IMPORT, content })).keptAs;
+}
+
+test("an import that is killed after any step loses no data, and completes when it runs again", async () => {
+  for (let changes = 0; changes < 10; changes++) {
+    const node = newNode();
+    node.put("data", ["old"]);
+    node.put("staging", ["new"]);
+    node.changesLeft = changes;
+    await node.store.activate(IMPORT).catch(() => undefined);
+    expect(node.allWrites.toSorted()).toEqual(["new", "old"]);
+    node.changesLeft = Infinity;
+    expect(await node.store.activate(IMPORT)).toEqual({ keptAs: "data.replaced-op" });
+    expect([node.writesOf("data"), node.writesOf("data.replaced-op")]).toEqual([["new"], ["old"]]);
+    expect(node.entries.has("staging")).toBe(false);
+  }
+});
+
+test("a replica replaces only an earlier replica of the same data", async () => {
+  const node = newNode();
+  await copy(node, ["a"]);
+  expect(await copy(node, ["b"])).toBeUndefined();
+  expect(node.allWrites).toEqual(["b"]);
+  expect(await copy(node, ["fresh"], { ...SOURCE, dataId: "recreated" })).toBe("data.replaced-op");
+  expect(node.allWrites.toSorted()).toEqual(["b", "fresh"]);
+});
+
+test("an empty volume does not delete its full replica", async () => {
+  const node = newNode();
+  await copy(node, ["a"]);
+  expect(await copy(node, [])).toBe("data.replaced-op");
+  expect(node.writesOf("data.replaced-op")).toEqual(["a"]);
+});
+
+test("a copy never replaces newer data, data in use, or data that is not davit's", async () => {
+  const [newer, used, foreign] = [newNode(), newNode(), newNode()];
+  newer.put("data", ["newer"]);
+  await admit(newer, SECOND);
+  await expect(copy(newer, ["older"])).rejects.toThrow("may be newer");
+  used.inUse.add("data");
+  await expect(copy(used, ["a"])).rejects.toThrow("container db.1 uses volume data");
+  foreign.put("data", ["theirs"]);
+  foreign.put("staging", ["ours"]);
+  await expect(foreign.store.activate({ ...IMPORT, existingData: "unknown" })).rejects.toThrow("not from this cluster");
+  await expect(newNode().store.activate(IMPORT)).rejects.toThrow("not there any more");
+});
+
+test("a task starts on a replica or on stale data only after a new decision", async () => {
+  const node = newNode();
+  await copy(node, ["a"]);
+  await expect(admit(node, FIRST)).rejects.toThrow("only a second copy");
+  await node.store.assignRole({
+    volume: "data",
+    assignment: { role: "stale", supersededBy: { lineage: SECOND, node: "n2" } },
+  });
+  for (const lineage of [undefined, FIRST, SECOND]) await expect(admit(node, lineage)).rejects.toThrow("data on n2");
+  await admit(node, nextLineage("g3", SECOND));
+  // The request to mark the data as stale arrives again, late.
+  await node.store.assignRole({ volume: "data", assignment: { role: "stale", supersededBy: { lineage: SECOND } } });
+  expect((await node.store.list())[0]?.history).toMatchObject({ role: "primary", usedAtMs: 1_000 });
+});
+
+test("a task may mount replaced data under its own name", async () => {
+  const node = newNode();
+  node.put("data", ["old"]);
+  node.put("staging", ["new"]);
+  await node.store.activate(IMPORT);
+  await expect(admit(node, undefined, "data.replaced-op")).resolves.toBeUndefined();
+});
+
+test("a history is ignored if it is damaged, or if davit 0.2.0 has replaced the data under it", async () => {
+  const changes = [
+    (node: VolumeNode) => node.put("data", ["swapped"]),
+    (node: VolumeNode) => node.entries.get("data")?.files.set("davit-transfer", "t1"),
+    (node: VolumeNode) => node.entries.get("data")?.files.set("davit-history.json", "{"),
+  ];
+  for (const change of changes) {
+    const node = newNode();
+    await copy(node, ["a"]);
+    change(node);
+    expect((await node.store.list())[0]).not.toHaveProperty("history");
+  }
+});
+
+test("a full disk does not keep a task from its primary data", async () => {
+  const node = newNode();
+  node.put("data", ["a"]);
+  await admit(node, FIRST);
+  node.changesLeft = 0;
+  await expect(admit(node, FIRST)).resolves.toBeUndefined();
+});
+
+test("on a real disk, a data folder keeps its identity when it moves, and never overwrites files", async () => {
+  const root = mkdtempSync(join(tmpdir(), "davit-store-"));
+  onTestFinished(() => rmSync(root, { recursive: true }));
+  const create = (name: string, files: readonly string[]): EngineVolume => {
+    const path = join(root, name, "_data");
+    mkdirSync(path, { recursive: true });
+    for (const file of files) writeFileSync(join(path, file), "");
+    return { name, path, driver: "local", labels: {}, options: {} };
+  };
+  const [full, empty, other] = [create("full", ["f"]), create("empty", []), create("other", ["g"])];
+  const disk = createVolumeDisk();
+  const before = await disk.statData(full);
+  expect([before?.isEmpty, (await disk.statData(empty))?.isEmpty]).toEqual([false, true]);
+  await expect(disk.moveData(full, other)).rejects.toThrow("ENOTEMPTY");
+  await disk.moveData(full, empty);
+  expect([await disk.statData(full), (await disk.statData(empty))?.inode]).toEqual([undefined, before?.inode]);
+  await disk.retireData(other);
+  await disk.deleteRetiredData(other);
+  expect(readdirSync(join(root, "other"))).toEqual([]);
+});

@@ -1,0 +1,93 @@
+// Models the Docker volumes and the disk of one node in memory, and runs the agent's real volume store on them. Data is
+// a list of writes.
+
+import type { Clock } from "../../src/ports/clock.ts";
+import type { EngineVolume, EngineVolumes } from "../../src/ports/engine-volumes.ts";
+import type { VolumeDisk } from "../../workers/agent/volumes/store/volume-disk.ts";
+import { VolumeStore } from "../../workers/agent/volumes/store/volume-store.ts";
+
+type Folder = { readonly inode: number; writes: string[] };
+type Entry = { readonly volume: EngineVolume; readonly files: Map<string, string>; data: Folder | undefined };
+
+export class VolumeNode {
+  readonly store: VolumeStore;
+  readonly entries = new Map<string, Entry>();
+  /** The names of the volumes that a running container has. */
+  readonly inUse = new Set<string>();
+  /** How many more changes succeed before the agent is killed. */
+  changesLeft = Infinity;
+  #counter = 0;
+
+  constructor(name: string, clock: Pick<Clock, "nowMs">, clusterId = "cluster") {
+    const newId = (): string => `${++this.#counter}-${name}`;
+    this.store = new VolumeStore({ volumes: this.#volumes(), disk: this.#disk(), clock, clusterId, newId });
+  }
+
+  /** Creates a volume, or replaces its data folder behind the store's back. */
+  put(name: string, writes: readonly string[], labels: Readonly<Record<string, string>> = {}): Entry {
+    const volume = { name, path: name, driver: "local", labels, options: {} };
+    const entry = this.entries.get(name) ?? { volume, files: new Map<string, string>(), data: undefined };
+    entry.data = { inode: ++this.#counter, writes: [...writes] };
+    this.entries.set(name, entry);
+    return entry;
+  }
+
+  writesOf(name: string): string[] | undefined {
+    return this.entries.get(name)?.data?.writes;
+  }
+
+  get allWrites(): readonly string[] {
+    return [...this.entries.values()].flatMap(({ data }) => data?.writes ?? []);
+  }
+
+  #change(): void {
+    if (this.changesLeft-- <= 0) throw new Error("the agent was killed");
+  }
+
+  #entry({ name }: EngineVolume): Entry {
+    const entry = this.entries.get(name);
+    if (entry === undefined) throw new Error(`no such volume: ${name}`);
+    return entry;
+  }
+
+  #volumes(): EngineVolumes {
+    return {
+      list: async () => [...this.entries.values()].map(({ volume }) => volume),
+      inspect: async (name) => this.entries.get(name)?.volume,
+      create: async (name, labels) => {
+        this.#change();
+        return (this.entries.get(name) ?? this.put(name, [], labels)).volume;
+      },
+      remove: async (name) => {
+        this.#change();
+        this.entries.delete(name);
+      },
+      users: async (name) => (this.inUse.has(name) ? [{ id: "c", name: "db.1", state: "running", labels: {} }] : []),
+    };
+  }
+
+  #disk(): VolumeDisk {
+    return {
+      statData: async ({ name }) => {
+        const data = this.entries.get(name)?.data;
+        return data && { inode: String(data.inode), isEmpty: data.writes.length === 0, modifiedAtMs: 1 };
+      },
+      readFile: async (volume, name) => this.entries.get(volume.name)?.files.get(name),
+      writeFile: async (volume, name, text) => {
+        this.#change();
+        this.#entry(volume).files.set(name, text);
+      },
+      moveData: async (from, to) => {
+        this.#change();
+        const [source, target] = [this.#entry(from), this.#entry(to)];
+        if ((target.data?.writes.length ?? 0) > 0) throw new Error("directory not empty");
+        [target.data, source.data] = [source.data, undefined];
+      },
+      retireData: async (volume) => {
+        this.#change();
+        this.#entry(volume).data = undefined;
+      },
+      deleteRetiredData: async () => this.#change(),
+    };
+  }
+}

@@ -1,0 +1,16 @@
+// Provides a volume store client for tests of controllers that do not look at histories.
+
+import type { VolumeStoreClient } from "../../src/coordinator/volumes/volume-store-client.ts";
+import { nextLineage } from "../../src/core/model/data-history.ts";
+
+/** Every node reports that it has the current data of every volume. */
+export function agreeableStore(activate: VolumeStoreClient["activate"]): VolumeStoreClient {
+  return {
+    list: async () => undefined,
+    assignRole: async (_node, { volume, assignment }) => {
+      const lineage = (assignment.role === "stale" ? undefined : assignment.lineage) ?? nextLineage("first");
+      return { volume, dataId: "data", lineage, role: assignment.role };
+    },
+    activate,
+  };
+}

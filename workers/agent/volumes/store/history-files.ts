@@ -1,0 +1,70 @@
+// Reads and writes the history file beside a volume's data. davit 0.2.0 does not know this file, and after
+// `davit upgrade --back` it can replace the data under it. So the file names the data folder that it describes, and it
+// is ignored for any other.
+
+import type { DataHistory } from "../../../../src/core/model/data-history.ts";
+import type { EngineVolume } from "../../../../src/ports/engine-volumes.ts";
+import type { DataFolder, VolumeDisk } from "./volume-disk.ts";
+
+const HISTORY_FILE = "davit-history.json";
+/** davit 0.2.0 changes this file whenever it replaces the data. It shows a replacement even if an inode is reused. */
+const LEGACY_TRANSFER_FILE = "davit-transfer";
+
+type HistoryFile = {
+  readonly clusterId: string;
+  readonly inode: string;
+  readonly legacyTransfer: string;
+  readonly history: DataHistory;
+  readonly operationId?: string;
+};
+
+/** The data of a volume on this node. `operationId` is the activation that delivered it. */
+export type VolumeData = {
+  readonly folder: DataFolder;
+  readonly history?: DataHistory;
+  readonly operationId?: string;
+};
+
+export class HistoryFiles {
+  readonly #disk: VolumeDisk;
+  readonly #clusterId: string;
+
+  constructor(disk: VolumeDisk, clusterId: string) {
+    this.#disk = disk;
+    this.#clusterId = clusterId;
+  }
+
+  /** Returns undefined if the volume has no data folder. A history from another cluster is ignored. */
+  async read(volume: EngineVolume): Promise<VolumeData | undefined> {
+    const [folder, text, legacyTransfer = ""] = await Promise.all([
+      this.#disk.statData(volume),
+      this.#disk.readFile(volume, HISTORY_FILE),
+      this.#disk.readFile(volume, LEGACY_TRANSFER_FILE),
+    ]);
+    if (folder === undefined) return undefined;
+    const file = parse(text);
+    if (file?.clusterId !== this.#clusterId || file.inode !== folder.inode || file.legacyTransfer !== legacyTransfer)
+      return { folder };
+    const { history, operationId } = file;
+    return { folder, history, ...(operationId === undefined ? {} : { operationId }) };
+  }
+
+  /** `data.folder` may still be in another volume. The history then takes effect when the folder arrives. */
+  async write(volume: EngineVolume, data: VolumeData & { readonly history: DataHistory }): Promise<void> {
+    const { folder, ...fields } = data;
+    const legacyTransfer = (await this.#disk.readFile(volume, LEGACY_TRANSFER_FILE)) ?? "";
+    const file: HistoryFile = { clusterId: this.#clusterId, inode: folder.inode, legacyTransfer, ...fields };
+    await this.#disk.writeFile(volume, HISTORY_FILE, `${JSON.stringify(file, undefined, 2)}\n`);
+  }
+}
+
+/** A damaged file counts as absent, so that it does not keep a service from its data. */
+function parse(text: string | undefined): HistoryFile | undefined {
+  if (text === undefined) return undefined;
+  try {
+    const file = JSON.parse(text) as Partial<HistoryFile> | null;
+    return Array.isArray(file?.history?.lineage.supersedes) ? (file as HistoryFile) : undefined;
+  } catch {
+    return undefined;
+  }
+}

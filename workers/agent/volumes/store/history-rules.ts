@@ -1,0 +1,120 @@
+// Decides how the history of a volume's data changes, and what happens to data that an activation replaces. Has no side
+// effects.
+
+import {
+  type DataHistory,
+  includesGeneration,
+  isNewChoice,
+  type Lineage,
+  mayUseData,
+  nextLineage,
+} from "../../../../src/core/model/data-history.ts";
+import { DavitError } from "../../../../src/core/model/errors.ts";
+import type { ActivateRequest, AssignRoleRequest } from "../../../../src/core/protocol/volume-store-calls.ts";
+import type { VolumeData } from "./history-files.ts";
+
+/**
+ * Returns the history after the coordinator has assigned a role, or the same object if nothing changes. Requests can
+ * arrive late, so a history never goes back to an earlier generation. Throws `conflict` if tasks may not use the data.
+ */
+export function historyWithRole(
+  history: DataHistory | undefined,
+  { volume, assignment }: AssignRoleRequest,
+  newId: string,
+): DataHistory {
+  switch (assignment.role) {
+    case "primary":
+      return primaryHistory(history, volume, assignment.lineage, newId);
+    case "replica":
+      return history ?? { volume, ...assignment };
+    case "stale": {
+      const { lineage } = assignment.supersededBy;
+      if (history === undefined)
+        return {
+          volume,
+          dataId: newId,
+          lineage: nextLineage(lineage.supersedes[0] ?? lineage.generation),
+          ...assignment,
+        };
+      const { generation } = history.lineage;
+      const isSuperseded =
+        history.role === "primary" ? lineage.supersedes.includes(generation) : includesGeneration(lineage, generation);
+      return isSuperseded && history.role !== "stale" ? { ...history, ...assignment } : history;
+    }
+  }
+}
+
+function primaryHistory(
+  history: DataHistory | undefined,
+  volume: string,
+  assigned: Lineage | undefined,
+  newId: string,
+): DataHistory {
+  if (history === undefined) return { volume, dataId: newId, lineage: assigned ?? nextLineage(newId), role: "primary" };
+  // Replaced data has a volume of its own, which a user may mount to look at it.
+  if (history.volume !== volume) return history;
+  if (!mayUseData(history, assigned)) throw supersededError(volume, history);
+  if (!isNewChoice(history, assigned)) return history;
+  const { supersededBy, ...rest } = history;
+  return {
+    ...rest,
+    dataId: history.role === "stale" ? newId : history.dataId,
+    lineage: nextLineage(assigned.generation, assigned, history.lineage, supersededBy?.lineage),
+    role: "primary",
+  };
+}
+
+function supersededError(volume: string, { role, supersededBy }: DataHistory): DavitError {
+  const successor = supersededBy?.node === undefined ? "" : `, which the data on ${supersededBy.node} has superseded`;
+  const description = role === "replica" ? "only a second copy" : `an old copy${successor}`;
+  return new DavitError("conflict", `volume ${volume} on this node is ${description}`, {
+    hint: `see its copies with davit volume ls, and choose one with davit volume use ${volume} --node NODE`,
+  });
+}
+
+/** Returns the history that staged data has once it is active. */
+export function activatedHistory({ volume, content, operationId }: ActivateRequest, nowMs: number): DataHistory {
+  if (content.kind === "new")
+    return { volume, dataId: operationId, lineage: content.lineage, role: "primary", usedAtMs: nowMs };
+  const { dataId, lineage } = content.source;
+  return { volume, dataId, lineage, role: "replica", usedAtMs: content.copiedAtMs };
+}
+
+/** Throws `conflict` if the activation must not touch the data that the volume has on this node. */
+export function checkReplaceable({ folder, history }: VolumeData, request: ActivateRequest): void {
+  const { volume, content, existingData } = request;
+  if (history === undefined && existingData === "unknown" && !folder.isEmpty)
+    throw new DavitError("conflict", `there is data in a volume ${volume} already, which is not from this cluster`, {
+      hint: `to use that data: davit volume use ${volume} --node NODE. Otherwise copy it elsewhere, and remove the Docker volume`,
+    });
+  if (content.kind !== "copy" || history?.role !== "primary") return;
+  if (!content.source.lineage.supersedes.includes(history.lineage.generation))
+    throw new DavitError("conflict", `volume ${volume} has data here that may be newer than the data to be copied`, {
+      hint: "see davit volume ls",
+    });
+}
+
+/**
+ * Whether an activation may delete the data that it replaces. That is so only for an earlier replica of the same data,
+ * and an empty volume never deletes a full one.
+ */
+export function isDisposable(
+  { folder, history }: VolumeData,
+  { content, existingData }: ActivateRequest,
+  isStagingEmpty: boolean,
+): boolean {
+  if (folder.isEmpty) return true;
+  if (content.kind !== "copy" || isStagingEmpty) return false;
+  if (history === undefined) return existingData === "replica";
+  const { dataId, lineage } = content.source;
+  return (
+    history.role === "replica" && history.dataId === dataId && includesGeneration(lineage, history.lineage.generation)
+  );
+}
+
+/** Returns the history of replaced data that is kept. */
+export function replacedHistory({ folder, history }: VolumeData, successor: DataHistory, newId: string): DataHistory {
+  const { volume, lineage } = successor;
+  const previous = history ?? { volume, dataId: newId, lineage: nextLineage(newId), usedAtMs: folder.modifiedAtMs };
+  return { ...previous, role: "stale", supersededBy: { lineage } };
+}

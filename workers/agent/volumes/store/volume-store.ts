@@ -1,0 +1,175 @@
+// Keeps the history of the volumes on this node, refuses tasks on superseded data, and turns staged data into a
+// volume's data without deleting what it replaces. Each operation can be killed at any point and run again.
+
+import type { DataHistory } from "../../../../src/core/model/data-history.ts";
+import type { VolumeAssignment } from "../../../../src/core/model/assignments.ts";
+import { DavitError } from "../../../../src/core/model/errors.ts";
+import { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
+import {
+  type ActivateRequest,
+  type ActivateResponse,
+  type AssignRoleRequest,
+  STAGED_DATA_MISSING_MESSAGE,
+  type StoredVolume,
+} from "../../../../src/core/protocol/volume-store-calls.ts";
+import type { Clock } from "../../../../src/ports/clock.ts";
+import type { EngineVolume, EngineVolumes } from "../../../../src/ports/engine-volumes.ts";
+import { HistoryFiles, type VolumeData } from "./history-files.ts";
+import { activatedHistory, checkReplaceable, historyWithRole, isDisposable, replacedHistory } from "./history-rules.ts";
+import type { VolumeDisk } from "./volume-disk.ts";
+
+/** How often the time of use is saved while a container has the volume. Each save syncs the disk. */
+const USE_RECORD_INTERVAL_MS = 300_000;
+
+export type VolumeStoreInput = {
+  readonly volumes: EngineVolumes;
+  readonly disk: VolumeDisk;
+  readonly clock: Pick<Clock, "nowMs">;
+  readonly clusterId: string;
+  readonly newId: () => string;
+};
+
+type OpenVolume = VolumeData & { readonly volume: EngineVolume };
+
+export class VolumeStore {
+  readonly #input: VolumeStoreInput;
+  readonly #files: HistoryFiles;
+  readonly #queues = new Map<string, SerialQueue>();
+
+  constructor(input: VolumeStoreInput) {
+    this.#input = input;
+    this.#files = new HistoryFiles(input.disk, input.clusterId);
+  }
+
+  /** Lists all volumes that have data. Also updates the time of use of those that a container has. */
+  async list(): Promise<readonly StoredVolume[]> {
+    const result: StoredVolume[] = [];
+    for (const volume of await this.#input.volumes.list()) {
+      const { name, labels } = volume;
+      if (!isPlain(volume)) {
+        result.push({ name, labels, isMounted: true });
+        continue;
+      }
+      const data = await this.#locked(name, () => this.#files.read(volume));
+      if (data === undefined) continue;
+      const { folder, history } = data;
+      result.push({ name, labels, modifiedAtMs: folder.modifiedAtMs, ...(history === undefined ? {} : { history }) });
+      if (history !== undefined && this.#isUseRecordDue(history) && (await this.#runningUsers(name)).length > 0)
+        await this.#recordUse(name);
+    }
+    return result;
+  }
+
+  /** Call it before a task's container starts. Rejects with `conflict` if the data of a volume is superseded. */
+  async admitTask(volumes: readonly VolumeAssignment[]): Promise<void> {
+    for (const { name, lineage } of volumes) {
+      const assignment = { role: "primary", ...(lineage === undefined ? {} : { lineage }) } as const;
+      const history = await this.#assignRole({ volume: name, assignment });
+      // No decision depends on the time of use, so the task does not wait for it.
+      if (history !== undefined) void this.#recordUse(name);
+    }
+  }
+
+  /** Returns the new history. Rejects with `conflict` if the volume is gone, or if it may not become the primary data. */
+  async assignRole(request: AssignRoleRequest): Promise<DataHistory> {
+    const history = await this.#assignRole(request);
+    if (history !== undefined) return history;
+    throw new DavitError("conflict", `volume ${request.volume} is not on this node's disk`, {
+      hint: "see davit volume ls",
+    });
+  }
+
+  /** Replaces the volume's data with the staged data. Rejects with `conflict` if that is impossible or unsafe. */
+  async activate(request: ActivateRequest): Promise<ActivateResponse> {
+    const { volumes, disk } = this.#input;
+    const target = await this.#locked(request.volume, () => this.#swap(request));
+    await disk.deleteRetiredData(target);
+    await volumes.remove(request.staging);
+    return (await this.#open(request.keepAs))?.history === undefined ? {} : { keptAs: request.keepAs };
+  }
+
+  #assignRole(request: AssignRoleRequest): Promise<DataHistory | undefined> {
+    return this.#locked(request.volume, async () => {
+      const opened = await this.#open(request.volume);
+      if (opened === undefined) return undefined;
+      const { volume, ...data } = opened;
+      const history = historyWithRole(data.history, request, this.#input.newId());
+      if (history !== data.history) await this.#files.write(volume, { ...data, history });
+      return history;
+    });
+  }
+
+  async #swap(request: ActivateRequest): Promise<EngineVolume> {
+    const { volumes, disk, clock, clusterId } = this.#input;
+    const { volume: name, operationId } = request;
+    const [staged, existing] = [await this.#open(request.staging), await this.#open(name)];
+    if (staged === undefined && existing?.operationId === operationId) return existing.volume;
+    const users = await this.#runningUsers(name);
+    if (users.length > 0) throw new DavitError("conflict", `container ${users.join(", ")} uses volume ${name}`);
+    if (existing !== undefined) checkReplaceable(existing, request);
+    const history = activatedHistory(request, clock.nowMs());
+    if (staged === undefined) {
+      if (existing === undefined || request.mayBeUnchanged !== true)
+        throw new DavitError("conflict", STAGED_DATA_MISSING_MESSAGE);
+      await this.#files.write(existing.volume, { folder: existing.folder, history, operationId });
+      return existing.volume;
+    }
+    const target = await volumes.create(name, { ...request.labels, "davit.cluster": clusterId });
+    if (!isPlain(target))
+      throw new DavitError("conflict", `volume ${name} has a driver or options here, so davit cannot replace its data`);
+    await disk.deleteRetiredData(target);
+    if (existing !== undefined && isDisposable(existing, request, staged.folder.isEmpty)) await disk.retireData(target);
+    else if (existing !== undefined) await this.#setAside(existing, history, request.keepAs);
+    await this.#files.write(target, { folder: staged.folder, history, operationId });
+    await disk.moveData(staged.volume, target);
+    return target;
+  }
+
+  /** Moves replaced data to a volume of its own. If an earlier attempt has filled that volume, takes another name. */
+  async #setAside(existing: OpenVolume, successor: DataHistory, name: string): Promise<void> {
+    const { volumes, disk, clusterId, newId } = this.#input;
+    const isTaken = (await this.#open(name))?.folder.isEmpty === false;
+    const labels = { ...existing.volume.labels, "davit.cluster": clusterId };
+    const aside = await volumes.create(isTaken ? `${name}-${newId().slice(0, 4)}` : name, labels);
+    await this.#files.write(aside, { folder: existing.folder, history: replacedHistory(existing, successor, newId()) });
+    await disk.moveData(existing.volume, aside);
+  }
+
+  /** Returns undefined unless the volume exists and has its data on this node's disk. */
+  async #open(name: string): Promise<OpenVolume | undefined> {
+    const volume = await this.#input.volumes.inspect(name);
+    if (volume === undefined || !isPlain(volume)) return undefined;
+    const data = await this.#files.read(volume);
+    return data && { ...data, volume };
+  }
+
+  async #runningUsers(name: string): Promise<readonly string[]> {
+    const users = await this.#input.volumes.users(name);
+    return users.filter(({ state }) => ["running", "paused", "restarting"].includes(state)).map((user) => user.name);
+  }
+
+  #isUseRecordDue({ role, usedAtMs = 0 }: DataHistory): boolean {
+    return role === "primary" && Math.abs(this.#input.clock.nowMs() - usedAtMs) >= USE_RECORD_INTERVAL_MS;
+  }
+
+  /** Never rejects, so that a full disk does not keep a task from starting. */
+  async #recordUse(name: string): Promise<void> {
+    await this.#locked(name, async () => {
+      const opened = await this.#open(name);
+      if (opened?.history === undefined) return;
+      const { volume, history, ...data } = opened;
+      await this.#files.write(volume, { ...data, history: { ...history, usedAtMs: this.#input.clock.nowMs() } });
+    }).catch(() => undefined);
+  }
+
+  #locked<Result>(name: string, call: () => Promise<Result>): Promise<Result> {
+    const queue = this.#queues.get(name) ?? new SerialQueue();
+    this.#queues.set(name, queue);
+    return queue.run(call);
+  }
+}
+
+/** Whether Docker keeps the volume's data in its own folder. */
+function isPlain({ driver, options }: EngineVolume): boolean {
+  return driver === "local" && options["device"] === undefined;
+}
