@@ -1,0 +1,149 @@
+// Defines a test fixture: the real volume controllers and the agents' real volume stores, on nodes whose disks are in
+// memory. The stack has one database with the volume `data`.
+
+import type { Controller } from "../../../src/coordinator/controllers/controller.ts";
+import { VolumeInventoryController } from "../../../src/coordinator/volumes/volume-inventory-controller.ts";
+import { VolumeReplicaController } from "../../../src/coordinator/volumes/volume-replica-controller.ts";
+import type { VolumeStoreClient } from "../../../src/coordinator/volumes/volume-store-client.ts";
+import { VolumeTransferController } from "../../../src/coordinator/volumes/volume-transfer-controller.ts";
+import { volumeView } from "../../../src/api/volumes/volume-views.ts";
+import type { VolumeView } from "../../../src/contract/volumes.ts";
+import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
+import type { Command } from "../../../src/core/commands/command.ts";
+import { findByNameOrId } from "../../../src/core/commands/resolve.ts";
+import { useVolumeData } from "../../../src/core/commands/volumes/use-volume-data.ts";
+import { moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
+import { clusterOf } from "../../../src/core/facts/nodes.ts";
+import { asId, idSourceFrom } from "../../../src/core/model/ids.ts";
+import type { Node, Volume } from "../../../src/core/model/records.ts";
+import { type StagingKind, stagingName } from "../../../src/core/model/staging-volume.ts";
+import { applyChanges, copyState, RECORD_KINDS, type State, type World } from "../../../src/core/model/world.ts";
+import { holdVolumes } from "../../../src/core/restore/hold-volumes.ts";
+import { Shop } from "../../core/commands/shop-with-data.ts";
+import { commandContext } from "../../fakes/command-context.ts";
+import { controllerContext } from "../../fakes/controller-context.ts";
+import { FakeClock } from "../../fakes/fake-clock.ts";
+import { VolumeNode } from "../../fakes/volume-node.ts";
+
+export class HistoryCluster {
+  readonly shop = new Shop();
+  readonly clock = new FakeClock(1_000_000, this.shop.world.nowMs);
+  readonly context = controllerContext(this.clock, this.shop.world);
+  readonly #disks = new Map<string, VolumeNode>();
+  readonly #newId = idSourceFrom("history");
+  #controllers: readonly Controller[] = [];
+
+  /** The data starts on n1. */
+  constructor(copy?: Volume["copy"]) {
+    const { volume } = this.shop.world.state;
+    if (copy !== undefined) for (const one of volume.values()) volume.set(one.id, { ...one, copy });
+    this.#start();
+  }
+
+  worldOf = (state: State): World => ({ ...this.shop.world.world(), state });
+
+  disk(name: string): VolumeNode {
+    const disk = this.#disks.get(name) ?? new VolumeNode(name, this.clock, clusterOf(this.shop.world.state).id);
+    this.#disks.set(name, disk);
+    return disk;
+  }
+
+  view(name = "data"): VolumeView {
+    const { state } = this.shop.world;
+    return volumeView(state, findByNameOrId("volume", state.volume.values(), name));
+  }
+
+  /** Starts a container of the database's task as its agent would, and lets it write. Returns all that it can read. */
+  async write(text: string): Promise<readonly string[]> {
+    const { state } = this.shop.world;
+    const task = [...state.task.values()].findLast(({ desired }) => desired === "running");
+    if (task?.nodeId === undefined) throw new Error(`the database waits: ${task?.waiting}`);
+    const disk = this.disk(task.nodeId);
+    if (!disk.entries.has("data")) disk.put("data", []);
+    await disk.store.admitTask(taskAssignment(state, task).volumes);
+    disk.writesOf("data")?.push(text);
+    await this.wait();
+    return disk.writesOf("data") ?? [];
+  }
+
+  async run(command: Command<unknown>): Promise<void> {
+    const { changes } = command(this.shop.world.state, { ...commandContext(this.clock.nowMs()), newId: this.#newId });
+    await this.context.queue.commit(() => ({ changes, result: undefined }));
+    await this.wait();
+  }
+
+  move(node: string): Promise<void> {
+    return this.run(moveVolume({ ref: "data", node, worldOf: this.worldOf }));
+  }
+
+  use(ref: string, node: string): Promise<void> {
+    return this.run(useVolumeData({ ref, node, worldOf: this.worldOf, namesOnNode: new Set(this.disk(node).entries.keys()) }));
+  }
+
+  setReady(name: string, isReady: boolean): void {
+    if (isReady) this.shop.world.presence.set(asId(name), "ready");
+    else this.shop.world.lose(asId(name));
+  }
+
+  /** Returns the state as a backup of an idle service has it: without tasks. */
+  backUp(): State {
+    const backup = copyState(this.shop.world.state);
+    backup.task.clear();
+    backup.taskStatus.clear();
+    return backup;
+  }
+
+  async restore(backup: State): Promise<void> {
+    const { state } = this.shop.world;
+    for (const controller of this.#controllers) controller.stop();
+    for (const kind of RECORD_KINDS) {
+      state[kind].clear();
+      for (const [id, record] of backup[kind]) (state[kind] as Map<string, unknown>).set(id, record);
+    }
+    applyChanges(state, holdVolumes(state, new Map(), { changes: [], notes: [] }).changes);
+    this.shop.settle();
+    this.#start();
+    await this.wait();
+  }
+
+  async wait(turnMs = 2_500): Promise<void> {
+    const { world } = this.shop;
+    for (let turn = 0; turn < 4; turn++) {
+      this.context.notify();
+      await this.clock.advance(turnMs);
+      world.nowMs = Math.max(world.nowMs, this.clock.nowMs());
+      this.shop.settle();
+      this.clock.stepWall(world.nowMs - this.clock.nowMs());
+    }
+  }
+
+  #start(): void {
+    const store: VolumeStoreClient = {
+      list: async ({ id }) => new Map((await this.disk(id).store.list()).map((volume) => [volume.name, volume])),
+      assignRole: ({ id }, request) => this.disk(id).store.assignRole(request),
+      activate: ({ id }, request) => this.disk(id).store.activate(request),
+    };
+    const stage = async (kind: StagingKind, from: Node, to: Node, { id, name }: Volume): Promise<void> =>
+      void this.disk(to.id).put(stagingName(kind, id), this.disk(from.id).writesOf(name) ?? []);
+    const done = async (): Promise<void> => undefined;
+    this.#controllers = [
+      new VolumeInventoryController(this.context, { store, newIds: () => this.#newId }),
+      new VolumeTransferController(this.context, {
+        store,
+        hosts: { copy: (from, to, volume) => stage("incoming", from, to, volume), checkMove: done, discard: done, cleanUpSource: done },
+      }),
+      new VolumeReplicaController(this.context, {
+        store,
+        hosts: {
+          sync: (from, to, volume) => stage("copying", from, to, volume).then(() => false),
+          pause: done,
+          resume: done,
+          verify: done,
+          activate: done,
+          discard: done,
+        },
+      }),
+    ];
+    for (const controller of this.#controllers) controller.start();
+  }
+}

@@ -1,0 +1,230 @@
+// Follows one volume through moves, promotions, imports and restores of the coordinator. No task may start from
+// superseded data, and no write may disappear from all disks.
+
+import { expect, test } from "vitest";
+import { confirmDead } from "../../../src/core/commands/nodes.ts";
+import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
+import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
+import { removeStaleData } from "../../../src/core/commands/volumes/volumes.ts";
+import { clusterOf } from "../../../src/core/facts/nodes.ts";
+import { asId } from "../../../src/core/model/ids.ts";
+import type { Volume } from "../../../src/core/model/records.ts";
+import { stagingName } from "../../../src/core/model/staging-volume.ts";
+import { copyState } from "../../../src/core/model/world.ts";
+import { volumeProblems } from "../../../src/core/problems/volumes.ts";
+import { HistoryCluster } from "./history-cluster.ts";
+
+/** Long enough for the replica to be renewed. */
+const RENEWAL_TURN_MS = 20_000;
+const COPY = { everyMs: 60_000 };
+
+async function started(copy?: Volume["copy"]): Promise<HistoryCluster> {
+  const cluster = new HistoryCluster(copy);
+  await cluster.write("a");
+  if (copy !== undefined) await cluster.wait(RENEWAL_TURN_MS);
+  return cluster;
+}
+
+async function promote(cluster: HistoryCluster): Promise<void> {
+  await cluster.run(promoteVolumeReplica("data", cluster.worldOf));
+}
+
+function problemsOf(cluster: HistoryCluster): readonly string[] {
+  return volumeProblems(cluster.view(), cluster.clock.nowMs()).map(({ kind, remedy }) => `${kind}: ${remedy}`);
+}
+
+test.each([undefined, COPY])("a restored coordinator finds a volume that moved after the backup (copy: %j)", async (copy) => {
+  const cluster = await started(copy);
+  const backup = cluster.backUp();
+  await cluster.move("n2");
+  await cluster.write("b");
+  await cluster.restore(backup);
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
+  expect(cluster.view().nodes).toEqual(["n2"]);
+  expect(problemsOf(cluster).join()).not.toContain("volume_on_hold");
+});
+
+test("after a restore, a volume waits for a node that is down, and is not pruned meanwhile", async () => {
+  const cluster = await started();
+  const backup = cluster.backUp();
+  await cluster.move("n2");
+  await cluster.write("b");
+  cluster.setReady("n2", false);
+  await cluster.restore(backup);
+  await expect(cluster.write("lost")).rejects.toThrow("the coordinator was restored, and n2 may have newer data");
+  await cluster.run(confirmDead({ ref: "n2", isConnected: false }));
+  await expect(cluster.write("lost")).rejects.toThrow("newer data may be on n2");
+  await expect(cluster.move("n2")).rejects.toThrow("newer data may be on n2");
+  cluster.setReady("n2", true);
+  await cluster.wait();
+  expect(cluster.view()).toMatchObject({ nodes: ["n2"], oldOn: ["n1"] });
+  expect(cluster.view().hold).toBeUndefined();
+});
+
+test("a node refuses a task on data that a move left behind, whatever the coordinator says", async () => {
+  const cluster = await started();
+  const { lineage } = cluster.shop.pin ?? {};
+  await cluster.move("n2");
+  const request = { volume: "data", assignment: { role: "primary", ...(lineage && { lineage }) } } as const;
+  await expect(cluster.disk("n1").store.assignRole(request)).rejects.toThrow("the data on n2 has superseded");
+});
+
+test("when two copies were both written, davit shows both, waits, and uses the one that the user chooses", async () => {
+  const cluster = await started(COPY);
+  const backup = cluster.backUp();
+  cluster.setReady("n1", false);
+  await promote(cluster);
+  await cluster.write("on n2");
+  cluster.setReady("n2", false);
+  cluster.setReady("n1", true);
+  await cluster.restore(backup);
+  await cluster.run(confirmDead({ ref: "n2", isConnected: false }));
+  await cluster.write("on n1");
+  cluster.setReady("n2", true);
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(cluster.view().hold?.reason).toContain("the copies on n1 and n2");
+  expect(cluster.view().lastUsed?.map(({ node }) => node)).toEqual(["n1", "n2"]);
+  await expect(cluster.run(removeStaleData("data"))).rejects.toThrow("may each have writes");
+  await cluster.use("data", "n1");
+  expect(cluster.view().hold).toBeUndefined();
+  expect(cluster.disk("n2").writesOf("data")).toEqual(["a", "on n2"]);
+});
+
+test("after a promotion, the returning node's data is an old copy that davit never picks, and one command brings it back", async () => {
+  const cluster = await started(COPY);
+  cluster.setReady("n1", false);
+  await promote(cluster);
+  cluster.disk("n1").writesOf("data")?.push("late");
+  await cluster.write("b");
+  cluster.setReady("n1", true);
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(cluster.view()).toMatchObject({ nodes: ["n2"], oldOn: ["n1"], noCopyReason: expect.stringContaining("old copy") });
+  await expect(cluster.run(moveVolume({ ref: "data", worldOf: cluster.worldOf }))).rejects.toThrow("n1: it has an old copy");
+  await cluster.use("data", "n1");
+  expect(await cluster.write("c")).toEqual(["a", "late", "c"]);
+  expect(cluster.disk("n2").writesOf("data")).toEqual(["a", "b"]);
+});
+
+test("a move onto an old copy keeps it, and it can be brought back from another node", async () => {
+  const cluster = await started();
+  await cluster.move("n2");
+  await cluster.write("b");
+  await cluster.move("n1");
+  await cluster.move("n2");
+  const replaced = [...cluster.disk("n1").entries.keys()].find((name) => name.includes("replaced")) ?? "";
+  expect(cluster.view(replaced)).toMatchObject({ nodes: ["n1"], replaced: { volume: "data" } });
+  await cluster.use(replaced, "n1");
+  expect(await cluster.write("c")).toEqual(["a", "c"]);
+  expect(cluster.view()).toMatchObject({ nodes: ["n1"], oldOn: ["n2"] });
+  expect(() => cluster.view(replaced)).toThrow(replaced);
+});
+
+test("after an import, the second copy of the previous data is kept and listed", async () => {
+  const cluster = await started(COPY);
+  cluster.disk("n1").put(stagingName("incoming", asId(cluster.view().id)), ["imported"]);
+  await cluster.run(importVolume({ ref: "data", worldOf: cluster.worldOf }));
+  await cluster.wait(RENEWAL_TURN_MS);
+  for (const node of ["n1", "n2"]) expect(cluster.disk(node).allWrites.toSorted()).toEqual(["a", "imported"]);
+  expect([...cluster.shop.world.state.volume.values()].filter(({ replacedIn }) => replacedIn === "data")).toHaveLength(2);
+});
+
+test("a volume that was deleted from its node is reported with its second copy, which can be promoted", async () => {
+  const cluster = await started(COPY);
+  cluster.disk("n1").entries.delete("data");
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(problemsOf(cluster)[0]).toMatch(/^volume_data_missing: To go on, run davit volume promote data \(the second copy on n2/);
+  await promote(cluster);
+  expect(await cluster.write("b")).toEqual(["a", "b"]);
+});
+
+test("a volume that was deleted and created again does not push out its second copy", async () => {
+  const cluster = await started(COPY);
+  cluster.disk("n1").entries.delete("data");
+  await cluster.write("fresh");
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(cluster.disk("n2").allWrites.toSorted()).toEqual(["a", "fresh"]);
+});
+
+test("a second copy that was deleted from its node is noticed, and is not promoted automatically", async () => {
+  const cluster = await started({ ...COPY, promoteMs: 3_600_000 });
+  cluster.setReady("n1", false);
+  cluster.disk("n2").entries.delete("data");
+  await cluster.run(confirmDead({ ref: "n1", isConnected: false }));
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(cluster.view()).toMatchObject({ nodes: ["n1"], copy: { message: expect.stringContaining("no longer has data") } });
+});
+
+test("the second copy leaves a draining node as soon as another node can take it", async () => {
+  const cluster = await started(COPY);
+  const { node } = cluster.shop.world.state;
+  for (const one of node.values()) if (one.name === "n2") node.set(one.id, { ...one, availability: "drain" });
+  await cluster.wait();
+  expect(problemsOf(cluster).join()).toContain("volume_copy_unplaced");
+  cluster.shop.join("n3");
+  await cluster.wait();
+  expect(cluster.view()).toMatchObject({ copy: { node: "n3" }, oldOn: ["n2"] });
+  expect(problemsOf(cluster)).toEqual([]);
+});
+
+test("a restored state that does not know a volume finds it, so that a new deployment gets its data", async () => {
+  const cluster = await started();
+  const backup = copyState(cluster.backUp());
+  for (const kind of ["volume", "volumePin", "service", "serviceVersion", "rollout"] as const) backup[kind].clear();
+  await cluster.move("n2");
+  await cluster.write("b");
+  await cluster.restore(backup);
+  cluster.shop.deploy();
+  expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
+});
+
+test("a restored state that does not know the node with the newest data waits until it is added again", async () => {
+  const cluster = await started();
+  const backup = cluster.backUp();
+  cluster.shop.join("n3");
+  await cluster.move("n3");
+  await cluster.write("b");
+  await cluster.restore(backup);
+  await expect(cluster.write("lost")).rejects.toThrow("newer data may be on n3");
+  cluster.shop.join("n3");
+  await cluster.wait();
+  expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
+});
+
+test("a host that joined after the backup holds idle volumes until a user chooses their data", async () => {
+  const cluster = await started();
+  const backup = cluster.backUp();
+  cluster.setReady("n2", false);
+  await cluster.restore(backup);
+  const { state } = cluster.shop.world;
+  const record = clusterOf(state);
+  state.cluster.set(record.id, { ...record, uncheckedHosts: [{ name: "n9", host: "10.0.0.99", isUnknown: true }] });
+  cluster.setReady("n2", true);
+  await cluster.wait();
+  await expect(cluster.write("lost")).rejects.toThrow("newer data may be on n9");
+  await cluster.use("data", "n1");
+  expect(await cluster.write("b")).toEqual(["a", "b"]);
+});
+
+test("after `upgrade --back`, the data that davit 0.2.0 chose supersedes what the histories say", async () => {
+  const cluster = await started();
+  await cluster.move("n2");
+  await cluster.write("b");
+  // This is what `volume forget --node n1` of 0.2.0 saves.
+  const id = asId<"volume">(cluster.view().id);
+  const { state } = cluster.shop.world;
+  state.volumePin.set(id, { id, nodeIds: [asId("n1")], old: [asId("n2")], isRenewed: true });
+  state.task.clear();
+  cluster.disk("n1").writesOf("data")?.push("under 0.2.0");
+  await cluster.wait();
+  await cluster.restore(cluster.backUp());
+  expect(await cluster.write("c")).toEqual(["a", "under 0.2.0", "c"]);
+});
+
+test("without a restore, a task does not wait for another node that is down", async () => {
+  const cluster = await started(COPY);
+  cluster.setReady("n2", false);
+  cluster.shop.world.state.task.clear();
+  cluster.shop.settle();
+  expect(await cluster.write("b")).toEqual(["a", "b"]);
+});
