@@ -100,7 +100,12 @@ const RULES: readonly Rule[] = [
  * Returns the service's problem, if any. `liveTasks` are its tasks that should run. Jobs never have a problem here,
  * because their runs report failures.
  */
-export function serviceProblem(world: World, nowMs: number, service: Service, liveTasks: readonly Task[]): ServiceView["problem"] {
+export function serviceProblem(
+  world: World,
+  nowMs: number,
+  service: Service,
+  liveTasks: readonly Task[],
+): ServiceView["problem"] {
   if (isJobMode(service.mode)) return undefined;
   const { state } = world;
   const rollout = state.rollout.get(service.id);
@@ -115,7 +120,10 @@ export function serviceProblem(world: World, nowMs: number, service: Service, li
       view.reason === "" || (view.state === "running" && view.healthy === undefined && !isOnLostNode(world, task));
     const reason = `${view.name}: ${isRetry ? `it ended, and is starting again (attempt ${view.attempt})` : view.reason}`;
     const template = templateOf(state, task);
-    const mayNeedData = cause === "placement" || cause === "node_lost" || (cause === "container_start" && task.volumes.some((name) => reason.includes(`volume ${name} `)));
+    const mayNeedData =
+      cause === "placement" ||
+      cause === "node_lost" ||
+      (cause === "container_start" && task.volumes.some((name) => reason.includes(`volume ${name} `)));
     const hint = (mayNeedData ? taskDataHint(world, nowMs, task) : undefined) ?? generalHint;
     return {
       cause,

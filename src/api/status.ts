@@ -56,6 +56,7 @@ export function clusterViews(deps: ApiDependencies): ClusterViews {
       version: currentVersion(world.state, service),
     })),
     runs: [...world.state.run.values()],
+    ageMsOf: (time) => deps.backend.nowMs() - Date.parse(time),
     dataHintOf: (taskId) => taskDataHint(world, deps.backend.nowMs(), world.state.task.get(taskId)),
   };
 }

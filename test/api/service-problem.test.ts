@@ -287,7 +287,9 @@ test("when the node with a service's data is confirmed dead, the reported proble
   const node = model.state.node.get("n1") ?? expect.fail("no node");
   model.state.node.set(node.id, { ...node, confirmedDeadAtMs: model.nowMs });
   model.run(12_000);
-  expect(problemIn(model)?.hint).toContain("run davit volume forget data (an empty volume: davit knows of no other copy");
+  expect(problemIn(model)?.hint).toContain(
+    "run davit volume forget data (an empty volume: davit knows of no other copy",
+  );
   const [{ id } = expect.fail("no volume")] = model.state.volume.values();
   model.state.volumeCopy.set(id, { id, volumeIds: [id], nodeId: asId("n2"), atMs: model.nowMs - 180_000 });
   expect(problemIn(model)?.hint).toContain(

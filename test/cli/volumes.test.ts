@@ -366,7 +366,7 @@ test("`volume forget --node` warns if the given node has no known data of the vo
   backend.model.lose(asId("n1"));
   const cli = new Harness({ client });
   expect(await cli.run("volume", "forget", "shop_data", "--node", "n2")).toBe(0);
-  expect(cli.stderr).toMatch(/no data of shop_data on n2.*EMPTY.*\n.*davit volume forget shop_data --node n1/);
+  expect(cli.stderr).toMatch(/no data of shop_data on n2.*EMPTY.*\n.*davit volume use shop_data --node n1/);
   const known = new Harness({ client });
   expect(await known.run("volume", "forget", "shop_data", "--node", "n2")).toBe(0);
   expect(known.stderr).toBe("");

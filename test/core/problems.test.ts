@@ -40,6 +40,7 @@ function problemsIn(views: Partial<ClusterViews>): readonly ClusterProblem[] {
       coordinatorVersion: "0.1.0",
       isFailoverSuspended: false,
       pauseOf: () => undefined,
+      ageMsOf: () => 0,
       dataHintOf: () => undefined,
       ...views,
     },

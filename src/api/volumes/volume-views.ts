@@ -51,8 +51,18 @@ export function volumeView(state: State, volume: Volume): VolumeView {
   };
 }
 
-function historyFields(state: State, volume: Volume): Pick<VolumeView, "lastUsed" | "hold" | "isMissing" | "noCopyReason"> {
-  const { oldUsedAtMs = {}, isMissing, noReplicaReason, nodeIds = [], old = [], conflict } = state.volumePin.get(volume.id) ?? {};
+function historyFields(
+  state: State,
+  volume: Volume,
+): Pick<VolumeView, "lastUsed" | "hold" | "isMissing" | "noCopyReason"> {
+  const {
+    oldUsedAtMs = {},
+    isMissing,
+    noReplicaReason,
+    nodeIds = [],
+    old = [],
+    conflict,
+  } = state.volumePin.get(volume.id) ?? {};
   const lastUsed = [...(conflict === undefined ? [] : nodeIds), ...old].flatMap((nodeId) => {
     const atMs = oldUsedAtMs[nodeId];
     return atMs === undefined ? [] : [{ node: nodeName(state, nodeId), at: iso(atMs) }];

@@ -58,4 +58,3 @@ export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract>
     "GET /v1/networks": () => [...backend.world().state.network.values()].map(networkView).sort(byName),
   };
 }
-

@@ -254,7 +254,10 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
       }
     for (const { name, nodes, replaced } of unused) {
       const locations = nodes.map((node) => `${renderSize(sizes, name, node)} on ${node}`);
-      printResult(this, `volume ${name}: ${withNote(locations.join(", ") || "no data", replaced && `replaced ${formatAge(replaced.at, this.nowMs())} ago`)}`);
+      printResult(
+        this,
+        `volume ${name}: ${withNote(locations.join(", ") || "no data", replaced && `replaced ${formatAge(replaced.at, this.nowMs())} ago`)}`,
+      );
     }
     if (
       !yes &&
@@ -326,10 +329,7 @@ function warnIfNoKnownData(
   const pending = deletions.find(({ volume }) => volume === name)?.nodes.map(({ node }) => node) ?? [];
   if ([...nodes, ...oldOn, ...pending, copy?.node].includes(target)) return;
   const [previous] = nodes;
-  const wayBack =
-    previous === undefined
-      ? ""
-      : `\n  to go back: davit volume use ${name} --node ${previous}`;
+  const wayBack = previous === undefined ? "" : `\n  to go back: davit volume use ${name} --node ${previous}`;
   printInfo(
     context,
     `warning: davit knows of no data of ${name} on ${target}: unless you have put some there, the volume is EMPTY${wayBack}`,
@@ -384,7 +384,14 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
   },
   async func({ yes }, ref) {
     const client = await this.client();
-    const { id, name, copy: replica, nodes, removedNodes = [], isMissing } = await client("GET /v1/volumes/{ref}", { ref });
+    const {
+      id,
+      name,
+      copy: replica,
+      nodes,
+      removedNodes = [],
+      isMissing,
+    } = await client("GET /v1/volumes/{ref}", { ref });
     if (replica?.at !== undefined) {
       const age = formatAge(replica.at, this.nowMs());
       const source = [...nodes, ...removedNodes].join() || "the node that had the data";

@@ -4,10 +4,13 @@
 import type { VolumeView } from "../../contract/volumes.ts";
 import { formatSpan } from "../facts/rollouts.ts";
 
+/** Returns the milliseconds since an ISO 8601 time. */
+export type AgeOf = (time: string) => number;
+
 /** Returns a phrase that begins with "run". `node` is the node to restore or start on, if it is not the user's choice. */
-export function recoveryAdvice(volume: VolumeView, nowMs: number, node?: string): string {
+export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeOf, node?: string): string {
   const { name, copy, backup, oldOn = [], lastUsed = [] } = volume;
-  const ageOf = (time: string): string => formatSpan(Math.max(0, Math.round((nowMs - Date.parse(time)) / 1_000)) * 1_000);
+  const ageOf = (time: string): string => formatSpan(Math.max(0, Math.round(ageMsOf(time) / 1_000)) * 1_000);
   const oldCopies = oldOn.map((oldNode) => {
     const at = lastUsed.find((entry) => entry.node === oldNode)?.at;
     return `davit volume use ${name} --node ${oldNode} (an old copy${at === undefined ? "" : `, last used ${ageOf(at)} ago`})`;

@@ -11,6 +11,7 @@ import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
 import type { JobRun } from "../model/job.ts";
 import { certificateProblems, type CertificateWithExpiry } from "./certificates.ts";
 import { controllerProblems } from "./controllers.ts";
+import type { AgeOf } from "./data-advice.ts";
 import { type CoordinatorFacts, nodeProblems } from "./nodes.ts";
 import { compareProblems } from "./order.ts";
 import { jobProblems, serviceProblems, type ServiceRecords, serviceWarnings } from "./services.ts";
@@ -28,6 +29,7 @@ export type ClusterViews = CoordinatorFacts & {
   /** Stored records, for fields that the views of services and jobs omit. */
   readonly serviceRecords: readonly ServiceRecords[];
   readonly runs: readonly JobRun[];
+  readonly ageMsOf: AgeOf;
   /** Returns a hint for the user if the task is waiting for the node that stores its volume's data. */
   readonly dataHintOf: (taskId: string) => string | undefined;
 };
@@ -42,7 +44,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
     ...views.jobs.flatMap((job) =>
       jobProblems(job, tasksByService.get(job.id) ?? [], runsByJob.get(job.id) ?? [], views.dataHintOf),
     ),
-    ...views.volumes.flatMap((volume) => volumeProblems(volume, nowMs)),
+    ...views.volumes.flatMap((volume) => volumeProblems(volume, views.ageMsOf)),
     ...views.volumeDeletions.flatMap((deletion) => deletionProblems(deletion, views.volumes)),
     ...views.certificates.flatMap((certificate) => certificateProblems(certificate, nowMs)),
     ...views.controllers.flatMap(controllerProblems),

@@ -4,14 +4,22 @@
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
 import { DAMAGE_ADVICE, isCurrentFailure, isRepositoryDamage } from "../facts/volume-backups.ts";
-import { recoveryAdvice } from "./data-advice.ts";
+import { type AgeOf, recoveryAdvice } from "./data-advice.ts";
 import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
 const OPERATION_NOUNS = { backup: "backup", verify: "trial restore", restore: "restore" } as const;
 
-export function volumeProblems(volume: VolumeView, nowMs: number): readonly ClusterProblem[] {
+export function volumeProblems(volume: VolumeView, ageMsOf: AgeOf): readonly ClusterProblem[] {
   const subject = subjectOf("volume", volume);
-  return [holdProblem(volume), missingDataProblem(volume, nowMs), removedNodeProblem(volume, nowMs), unplacedReplicaProblem(volume), moveProblem(volume), replicaProblem(volume), ...backupProblems(volume)]
+  return [
+    holdProblem(volume),
+    missingDataProblem(volume, ageMsOf),
+    removedNodeProblem(volume, ageMsOf),
+    unplacedReplicaProblem(volume),
+    moveProblem(volume),
+    replicaProblem(volume),
+    ...backupProblems(volume),
+  ]
     .filter((details) => details !== undefined)
     .map((details) => problemOf(subject, details, "operation" in details ? details.operation : undefined));
 }
@@ -50,7 +58,7 @@ function holdProblem({ hold }: VolumeView): ProblemDetails | undefined {
   };
 }
 
-function missingDataProblem(volume: VolumeView, nowMs: number): ProblemDetails | undefined {
+function missingDataProblem(volume: VolumeView, ageMsOf: AgeOf): ProblemDetails | undefined {
   const [node] = volume.nodes;
   if (volume.isMissing !== true || node === undefined) return undefined;
   return {
@@ -58,7 +66,7 @@ function missingDataProblem(volume: VolumeView, nowMs: number): ProblemDetails |
     severity: "error",
     summary: `is gone from ${node}`,
     reason: "it was deleted outside davit, for example with docker volume prune",
-    remedy: `To go on, ${recoveryAdvice(volume, nowMs, node)}.`,
+    remedy: `To go on, ${recoveryAdvice(volume, ageMsOf, node)}.`,
   };
 }
 
@@ -73,7 +81,7 @@ function unplacedReplicaProblem({ copy: replica, noCopyReason }: VolumeView): Pr
   };
 }
 
-function removedNodeProblem(volume: VolumeView, nowMs: number): ProblemDetails | undefined {
+function removedNodeProblem(volume: VolumeView, ageMsOf: AgeOf): ProblemDetails | undefined {
   const { removedNodes: nodes = [] } = volume;
   if (nodes.length === 0) return undefined;
   return {
@@ -81,7 +89,7 @@ function removedNodeProblem(volume: VolumeView, nowMs: number): ProblemDetails |
     severity: "warning",
     summary: "has data on a removed node",
     reason: `its data is on ${nodes.join(", ")}, which ${nodes.length === 1 ? "was" : "were"} removed`,
-    remedy: `To use the data, add the host again with davit node add. If it is gone for good, ${recoveryAdvice(volume, nowMs)}.`,
+    remedy: `To use the data, add the host again with davit node add. If it is gone for good, ${recoveryAdvice(volume, ageMsOf)}.`,
     nodes,
   };
 }

@@ -21,7 +21,7 @@ export function recordUnknownVolumes(review: Review, nodes: readonly Node[]): re
   const volumesByName = new Map([...state.volume.values()].map((volume) => [volume.name, volume]));
   const create = (name: string, fields: Partial<Volume>): Volume => {
     const spec = { name, driver: "local", driverOpts: {}, labels: {}, external: false, ...fields };
-    const volume: Volume = { ...spec, id: newId(), createdAtMs: nowMs, index: 1 };
+    const volume: Volume = { ...spec, id: newId(), createdAtMs: nowMs, index: 1, isUnclaimed: true };
     changeSet.create("volume", volume);
     volumesByName.set(name, volume);
     return volume;

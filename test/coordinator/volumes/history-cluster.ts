@@ -77,7 +77,9 @@ export class HistoryCluster {
   }
 
   use(ref: string, node: string): Promise<void> {
-    return this.run(useVolumeData({ ref, node, worldOf: this.worldOf, namesOnNode: new Set(this.disk(node).entries.keys()) }));
+    return this.run(
+      useVolumeData({ ref, node, worldOf: this.worldOf, namesOnNode: new Set(this.disk(node).entries.keys()) }),
+    );
   }
 
   setReady(name: string, isReady: boolean): void {
@@ -130,7 +132,12 @@ export class HistoryCluster {
       new VolumeInventoryController(this.context, { store, newIds: () => this.#newId }),
       new VolumeTransferController(this.context, {
         store,
-        hosts: { copy: (from, to, volume) => stage("incoming", from, to, volume), checkMove: done, discard: done, cleanUpSource: done },
+        hosts: {
+          copy: (from, to, volume) => stage("incoming", from, to, volume),
+          checkMove: done,
+          discard: done,
+          cleanUpSource: done,
+        },
       }),
       new VolumeReplicaController(this.context, {
         store,

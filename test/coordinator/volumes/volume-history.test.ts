@@ -30,20 +30,25 @@ async function promote(cluster: HistoryCluster): Promise<void> {
 }
 
 function problemsOf(cluster: HistoryCluster): readonly string[] {
-  return volumeProblems(cluster.view(), cluster.clock.nowMs()).map(({ kind, remedy }) => `${kind}: ${remedy}`);
+  return volumeProblems(cluster.view(), (time) => cluster.clock.nowMs() - Date.parse(time)).map(
+    ({ kind, remedy }) => `${kind}: ${remedy}`,
+  );
 }
 
-test.each([undefined, COPY])("a restored coordinator finds a volume that moved after the backup (copy: %j)", async (copy) => {
-  const cluster = await started(copy);
-  const backup = cluster.backUp();
-  await cluster.move("n2");
-  await cluster.write("b");
-  await cluster.restore(backup);
-  await cluster.wait(RENEWAL_TURN_MS);
-  expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
-  expect(cluster.view().nodes).toEqual(["n2"]);
-  expect(problemsOf(cluster).join()).not.toContain("volume_on_hold");
-});
+test.each([undefined, COPY])(
+  "a restored coordinator finds a volume that moved after the backup (copy: %j)",
+  async (copy) => {
+    const cluster = await started(copy);
+    const backup = cluster.backUp();
+    await cluster.move("n2");
+    await cluster.write("b");
+    await cluster.restore(backup);
+    await cluster.wait(RENEWAL_TURN_MS);
+    expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
+    expect(cluster.view().nodes).toEqual(["n2"]);
+    expect(problemsOf(cluster).join()).not.toContain("volume_on_hold");
+  },
+);
 
 test("after a restore, a volume waits for a node that is down, and is not pruned meanwhile", async () => {
   const cluster = await started();
@@ -99,8 +104,14 @@ test("after a promotion, the returning node's data is an old copy that davit nev
   await cluster.write("b");
   cluster.setReady("n1", true);
   await cluster.wait(RENEWAL_TURN_MS);
-  expect(cluster.view()).toMatchObject({ nodes: ["n2"], oldOn: ["n1"], noCopyReason: expect.stringContaining("old copy") });
-  await expect(cluster.run(moveVolume({ ref: "data", worldOf: cluster.worldOf }))).rejects.toThrow("n1: it has an old copy");
+  expect(cluster.view()).toMatchObject({
+    nodes: ["n2"],
+    oldOn: ["n1"],
+    noCopyReason: expect.stringContaining("old copy"),
+  });
+  await expect(cluster.run(moveVolume({ ref: "data", worldOf: cluster.worldOf }))).rejects.toThrow(
+    "n1: it has an old copy",
+  );
   await cluster.use("data", "n1");
   expect(await cluster.write("c")).toEqual(["a", "late", "c"]);
   expect(cluster.disk("n2").writesOf("data")).toEqual(["a", "b"]);
@@ -126,14 +137,18 @@ test("after an import, the second copy of the previous data is kept and listed",
   await cluster.run(importVolume({ ref: "data", worldOf: cluster.worldOf }));
   await cluster.wait(RENEWAL_TURN_MS);
   for (const node of ["n1", "n2"]) expect(cluster.disk(node).allWrites.toSorted()).toEqual(["a", "imported"]);
-  expect([...cluster.shop.world.state.volume.values()].filter(({ replacedIn }) => replacedIn === "data")).toHaveLength(2);
+  expect([...cluster.shop.world.state.volume.values()].filter(({ replacedIn }) => replacedIn === "data")).toHaveLength(
+    2,
+  );
 });
 
 test("a volume that was deleted from its node is reported with its second copy, which can be promoted", async () => {
   const cluster = await started(COPY);
   cluster.disk("n1").entries.delete("data");
   await cluster.wait(RENEWAL_TURN_MS);
-  expect(problemsOf(cluster)[0]).toMatch(/^volume_data_missing: To go on, run davit volume promote data \(the second copy on n2/);
+  expect(problemsOf(cluster)[0]).toMatch(
+    /^volume_data_missing: To go on, run davit volume promote data \(the second copy on n2/,
+  );
   await promote(cluster);
   expect(await cluster.write("b")).toEqual(["a", "b"]);
 });
@@ -152,7 +167,10 @@ test("a second copy that was deleted from its node is noticed, and is not promot
   cluster.disk("n2").entries.delete("data");
   await cluster.run(confirmDead({ ref: "n1", isConnected: false }));
   await cluster.wait(RENEWAL_TURN_MS);
-  expect(cluster.view()).toMatchObject({ nodes: ["n1"], copy: { message: expect.stringContaining("no longer has data") } });
+  expect(cluster.view()).toMatchObject({
+    nodes: ["n1"],
+    copy: { message: expect.stringContaining("no longer has data") },
+  });
 });
 
 test("the second copy leaves a draining node as soon as another node can take it", async () => {

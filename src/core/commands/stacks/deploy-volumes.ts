@@ -40,7 +40,8 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
     );
     return;
   }
-  if (isOwnedByAnother(existing, spec)) throw nameTakenError("volume", spec.name, existing.stack);
+  if (isOwnedByAnother(existing, spec) && existing.isUnclaimed !== true)
+    throw nameTakenError("volume", spec.name, existing.stack);
   checkSettingsOwner(deploy, existing, spec);
   const next = desiredVolume(deploy.state, deploy.stack, existing, spec);
   const { index: _index, settingsStack: previousSettingsOwner, ...before } = existing;
@@ -71,8 +72,14 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
   }
   deploy.changeSet.replace("volume", existing, next);
   for (const perReplicaVolume of perReplicaVolumesOf(deploy.state, existing))
-    deploy.changeSet.replace("volume", perReplicaVolume, withSettings(perReplicaVolume, next));
+    deploy.changeSet.replace("volume", perReplicaVolume, withSettings(claimed(perReplicaVolume, next), next));
   addStepWithEvent(deploy, "update", "volume", existing, describeSettingsChange(existing, next));
+}
+
+/** Gives an unclaimed per-replica volume the owner of its template. */
+function claimed(volume: Volume, { stack }: VolumeSpec): Volume {
+  const { isUnclaimed, ...rest } = volume;
+  return isUnclaimed === true && stack !== undefined ? { ...rest, stack } : volume;
 }
 
 /**
