@@ -12,7 +12,7 @@ import type { PeerMeasurement } from "../core/mesh/evaluate-peer.ts";
 import type { PackedBackup } from "../core/model/backup.ts";
 import type { NodeId, TaskId, TokenId } from "../core/model/ids.ts";
 import type { NodeTrafficStats } from "../core/model/traffic-stats.ts";
-import type { AuditDraft, AuditEntry, DavitEvent, SshAddress, Volume } from "../core/model/records.ts";
+import type { AuditDraft, AuditEntry, DavitEvent, Node, SshAddress, Volume } from "../core/model/records.ts";
 import type { SecretValue } from "../core/model/secret.ts";
 import type { VolumeTransfer } from "../core/model/volume-transfer.ts";
 import type { World } from "../core/model/world.ts";
@@ -117,6 +117,11 @@ export interface Backend {
     onProgress: (progress: JoinProgress) => void,
     signal: AbortSignal,
   ): Promise<void>;
+  /**
+   * Logs in to a node, at `address` if given, and returns its host keys and those of its jump hosts. Rejects unless one
+   * of them has this fingerprint and the others are unchanged.
+   */
+  verifyHostKey(id: NodeId, fingerprint: string, address?: SshAddress): Promise<Pick<Node, "hostKey" | "jump">>;
   /**
    * Uninstalls davit from a node and removes the node's record. With `force`, the record is removed even if the host is
    * unreachable.

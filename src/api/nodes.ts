@@ -79,11 +79,14 @@ function nodeRecordHandlers(deps: ApiDependencies) {
       const measurement = await backend.measurePeer(from.id, to.id, query.throughput ?? false);
       return peerCheckView(from, to, measurement);
     },
-    "PATCH /v1/nodes/{ref}": async ({ params, body, actor, ifMatch }) =>
-      toView(
-        deps,
-        (await mutate(deps, actor, "node.update", updateNode({ ref: params.ref, patch: body, ifMatch }))).result,
-      ),
+    "PATCH /v1/nodes/{ref}": async ({ params: { ref }, body: patch, actor, ifMatch }) => {
+      const hostKeys =
+        patch.hostKeyFingerprint === undefined
+          ? undefined
+          : await backend.verifyHostKey(findNode(deps, ref).id, patch.hostKeyFingerprint, patch.address);
+      const command = updateNode({ ref, patch, hostKeys, ifMatch });
+      return toView(deps, (await mutate(deps, actor, "node.update", command)).result);
+    },
     "POST /v1/nodes/{ref}/confirm-dead": async ({ params, actor, ifMatch }) => {
       const { id, name } = findNode(deps, params.ref);
       const isConnected = backend.world().presence.get(id) === "ready";

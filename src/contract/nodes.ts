@@ -235,6 +235,10 @@ const nodePatchSchema = z
     labels: optional(patchMap),
     address: optional(z.strictObject({ host: shortText, port })),
     /**
+     * The fingerprint of a new SSH host key of the node or of one of its jump hosts. The coordinator logs in to check it.
+     */
+    hostKeyFingerprint: optional(z.string().regex(/^SHA256:[A-Za-z0-9+/]{43}$/, "must be SHA256: and 43 characters")),
+    /**
      * The address at which other nodes connect to this node's mesh interface. Null resets it to the node's SSH host.
      */
     meshEndpoint: optional(z.union([meshEndpoint, z.null()])),

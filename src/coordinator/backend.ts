@@ -30,6 +30,7 @@ import type { VolumeBackupController } from "./volumes/volume-backup-controller.
 import type { VolumeClient } from "./volumes/volume-client.ts";
 import type { VolumeTransferController } from "./volumes/volume-transfer-controller.ts";
 import type { AuditLogController } from "./audit-log-controller.ts";
+import { type AccessLinks, releaseJumpHosts, verifyHostKey } from "./nodes/node-access.ts";
 
 export type BackendInput = {
   readonly queue: CommitQueue;
@@ -46,6 +47,9 @@ export type BackendInput = {
   readonly backups: Pick<VolumeBackupController, "snapshots">;
   /** Returns the reason why the host of a removed node has not been cleaned up yet. */
   readonly cleanupMessageOf: (id: NodeId) => string;
+  /** Returns the command that sets the new address of a lost node, if davit has found one. */
+  readonly addressAdviceFor: (node: Node) => string | undefined;
+  readonly links: AccessLinks;
   readonly shell: (node: Node) => Promise<HostCommands>;
   readonly seal: (text: string) => string;
   readonly sealSecret: Backend["sealSecret"];
@@ -114,6 +118,8 @@ export function createBackend(input: BackendInput): Backend {
     upgradeNode: (id, request, onProgress, signal) =>
       input.upgrades.upgrade(nodeOf(input, id), request, onProgress, signal),
     removeNode: (id, options, onProgress) => drainAndRemoveNode(input, context, id, options, onProgress),
+    verifyHostKey: (id, fingerprint, address = nodeOf(input, id).address) =>
+      verifyHostKey(input.links, { ...nodeOf(input, id), address }, fingerprint),
     taskLogs: (id, options, onLine, signal) => taskLogs(input, id, options, onLine, signal),
     openExec: async (id, options) => {
       const { node } = placedTask(input, id);
@@ -126,7 +132,7 @@ export function createBackend(input: BackendInput): Backend {
       input.calls.accessLog(nodeOf(input, id), { service, ...logQuery(options) }, onLine, signal),
     measurePeer: (id, peer, withStream) => input.calls.measurePeer(nodeOf(input, id), peer, withStream),
     nodeContact: (id) => ({
-      message: queue.state.removedNode.has(id) ? input.cleanupMessageOf(id) : coordinator.messageOf(id),
+      message: contactMessage(input, id),
       needsUpgrade: coordinator.needsUpgrade(id),
       refusal: coordinator.refusalOf(id),
       pause: coordinator.pauseOf(id),
@@ -139,6 +145,13 @@ export function createBackend(input: BackendInput): Backend {
     recordTokenUse: (id) => void tokenLastUsedMs.set(id, clock.nowMs()),
     tokenLastUsedMs: (id) => tokenLastUsedMs.get(id),
   };
+}
+
+function contactMessage(input: BackendInput, id: NodeId): string {
+  const { node: nodes, removedNode } = input.queue.state;
+  if (removedNode.has(id)) return input.cleanupMessageOf(id);
+  const [node, message] = [nodes.get(id), input.coordinator.messageOf(id)];
+  return node === undefined || message === "" ? message : (input.addressAdviceFor(node) ?? message);
 }
 
 function sealCertificate(
@@ -257,6 +270,9 @@ async function drainAndRemoveNode(
   const { result } = await queue.commit((state) => removeNode(id, removal)(state, context()));
   const message = describeRemainingVolumes(queue.state, result.remainingVolumes);
   if (message !== "") report({ step: "volumes", state: "done", message, elapsedMs: 0 });
+  const isJoinRunning = node.jump.length > 0 && input.joins.inProgress().length > 0;
+  for (const text of await releaseJumpHosts(input.links, queue.state, node, isJoinRunning))
+    report({ step: "hop", state: "done", message: text, elapsedMs: 0 });
 }
 
 /** Describes the volumes whose data remains on a removed host, and the services that wait for that data. */
@@ -275,14 +291,18 @@ function describeRemainingVolumes(state: State, volumes: readonly Volume[]): str
 }
 
 async function waitForDrain(
-  { queue, clock }: BackendInput,
+  { queue, clock, coordinator }: BackendInput,
   node: Node,
   report: (progress: JoinProgress) => void,
 ): Promise<void> {
   const startedMs = clock.bootMs();
   let minRemaining = Number.POSITIVE_INFINITY;
   let lastProgressMs = startedMs;
-  report({ step: "drain", state: "started", message: "move its tasks to other nodes", elapsedMs: 0 });
+  const isLost = coordinator.worldOf(queue.state).presence.get(node.id) === "lost";
+  const message = isLost
+    ? "it is lost; wait for it to return and stop its tasks (--force does not wait)"
+    : "move its tasks to other nodes";
+  report({ step: "drain", state: "started", message, elapsedMs: 0 });
   for (;;) {
     // Do not wait for tasks that have run to completion, because they are never moved to another node.
     const remaining = [...queue.state.task.values()].filter(

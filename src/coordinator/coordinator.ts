@@ -179,6 +179,11 @@ export class Coordinator {
     return this.#input.queue.state.node.has(id) && this.#presence.presence.get(id) === "ready";
   }
 
+  /** True while a session with the node is open. */
+  isConnected(id: NodeId): boolean {
+    return this.#sessions.isOpen(id);
+  }
+
   connectionStatusOf(id: NodeId): ConnectionStatus {
     const { sessionCount, isSettled } = this.#connections.get(id) ?? { sessionCount: 0, isSettled: false };
     return { sessionCount, isSettled: isSettled && this.isReady(id) };

@@ -41,6 +41,7 @@ import { createVolumeClient, type VolumeClientInput } from "./volumes/volume-cli
 import { VolumeInventoryController } from "./volumes/volume-inventory-controller.ts";
 import { createVolumeStoreClient } from "./volumes/volume-store-client.ts";
 import { VolumeTransferController } from "./volumes/volume-transfer-controller.ts";
+import { AddressChangeController } from "./nodes/address-change-controller.ts";
 
 /** The SSH connections to the nodes, and the cluster's key that authenticates them. */
 export type SshConnections = {
@@ -71,7 +72,16 @@ type HostOperationsInput = SshConnections &
 
 type HostOperations = Pick<
   BackendInput,
-  "joins" | "upgrades" | "calls" | "volumes" | "transfers" | "backups" | "cleanupMessageOf" | "shell"
+  | "joins"
+  | "upgrades"
+  | "calls"
+  | "volumes"
+  | "transfers"
+  | "backups"
+  | "cleanupMessageOf"
+  | "addressAdviceFor"
+  | "links"
+  | "shell"
 > & {
   /** Runs commands as root through the node's agent. */
   readonly commands: (node: Node) => HostCommands;
@@ -84,6 +94,7 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
   const agents = createAgentClient({ dial: (node) => links.bulkDial(node), token: trust.agentToken });
   const agentShell = (node: Node): HostCommands => createAgentShell(agents, node);
   const hostCleanup = createHostCleanupController(context, links);
+  const addressChanges = new AddressChangeController(context, { shell: agentShell, links });
   const deletions = createVolumeDeletionController(input, agentShell);
   const transports = volumeTransports(input, agents);
   const volumes = createVolumeClient(transports);
@@ -93,6 +104,7 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
   return {
     joins: new NodeJoiner({
       ...input,
+      commandContext: commandContextFactory(input),
       issuerKeys: () => trust.issuerKeys(),
       connections: coordinator,
       pauseCleanup: () => hostCleanup.pause(),
@@ -103,10 +115,13 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
     transfers,
     backups,
     cleanupMessageOf: (id) => hostCleanup.messageOf(id),
+    addressAdviceFor: (node) => addressChanges.adviceFor(node),
+    links,
     shell: (node) => links.shell(node),
     commands: agentShell,
     controllers: [
       hostCleanup,
+      addressChanges,
       deletions,
       transfers,
       backups,

@@ -228,14 +228,10 @@ function unreachableError(target: SshTarget, error: Error, timeoutMs: number): D
   const code = (error as NodeJS.ErrnoException).code ?? "";
   const prefix = `cannot connect to ${formatTarget(target)}`;
   if (code === "ECONNREFUSED") {
-    return new DavitError(
-      "ssh_failed",
-      `${prefix}: connection refused: the host responds, but has no SSH server on port ${target.port}`,
-      {
-        hint: "start its SSH server (systemctl enable --now ssh), or use the right port: user@host:port",
-        cause: error,
-      },
-    );
+    return new DavitError("ssh_failed", `${prefix}: connection refused: no SSH server answers on port ${target.port}`, {
+      hint: "check the address, start its SSH server (systemctl enable --now ssh), or use the right port: user@host:port",
+      cause: error,
+    });
   }
   if (code === "ENOTFOUND" || code === "EAI_AGAIN") {
     return new DavitError("ssh_failed", `${prefix}: the name ${target.host} cannot be resolved`, {
@@ -256,6 +252,7 @@ function handshakeError(target: SshTarget, error: Error): DavitError {
       "ssh_failed",
       `cannot connect to ${formatTarget(target)}: the host no longer has a host key of the known type`,
       {
+        kind: "host_key_changed",
         hint: "the host was installed again, or another host answers at this address. If you know why, remove the old key (ssh-keygen -R)",
         cause: error,
       },

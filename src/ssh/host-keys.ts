@@ -26,11 +26,18 @@ export function hostKeyLine(blob: Uint8Array): string {
  * Returns the host key algorithms to request, so that the host presents a key of a known type. Undefined allows any.
  */
 export function hostKeyAlgorithms(rule: HostKeyRule, target: SshTarget): readonly string[] | undefined {
+  if (rule.kind === "pinned" && rule.newFingerprint !== undefined)
+    return [...new Set([...algorithmsOf([rule.hostKey.split(" ")[0] ?? ""]), ...algorithmsOf(COMMON_KEY_TYPES)])];
   const types =
     rule.kind === "pinned"
       ? [rule.hostKey.split(" ")[0] ?? ""]
       : knownKeyTypes(parseKnownHosts(rule.knownHosts.join("\n")), target);
-  if (types.length === 0) return undefined;
+  return types.length === 0 ? undefined : algorithmsOf(types);
+}
+
+const COMMON_KEY_TYPES = ["ssh-ed25519", "ecdsa-sha2-nistp256", "ssh-rsa"];
+
+function algorithmsOf(types: readonly string[]): readonly string[] {
   return types.flatMap((type) => (type === "ssh-rsa" ? ["rsa-sha2-512", "rsa-sha2-256"] : [type]));
 }
 
@@ -39,7 +46,8 @@ export function hostKeyError(rule: HostKeyRule, target: SshTarget, blob: Uint8Ar
   const presented = Buffer.from(blob).toString("base64");
   if (rule.kind === "pinned") {
     const pinned = rule.hostKey.split(" ")[1] ?? "";
-    return pinned === presented ? undefined : changedKeyError(target, [fingerprintOf(rule.hostKey)], fingerprint(blob));
+    if (pinned === presented || rule.newFingerprint === fingerprint(blob)) return undefined;
+    return changedKeyError(target, [rule.newFingerprint ?? fingerprintOf(rule.hostKey)], fingerprint(blob));
   }
   const result = verifyHostKey(parseKnownHosts(rule.knownHosts.join("\n")), target, presented);
   switch (result.kind) {
@@ -72,9 +80,14 @@ function changedKeyError(target: SshTarget, expected: readonly string[], present
     `cannot connect to ${formatTarget(target)}: the host key changed: expected ${expected.join(" or ")}, got ${presented}`,
     {
       kind: "host_key_changed",
-      hint: "the host was installed again, or another host answers at this address. If you know why, remove the old key (ssh-keygen -R) or the node (davit node rm --force), then add it again",
+      hint: "the host was installed again, or another host answers at this address. If you know why, remove the old key from your known_hosts (ssh-keygen -R), then run the command again",
     },
   );
+}
+
+/** Returns the fingerprint that the host presented, from the error for a changed host key. */
+export function presentedFingerprint({ message }: DavitError): string | undefined {
+  return /, got (SHA256:\S+)$/.exec(message)?.[1];
 }
 
 function unknownKeyError(target: SshTarget, blob: Uint8Array): DavitError {

@@ -5,12 +5,13 @@
 import type { Duplex } from "node:stream";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { Node } from "../core/model/records.ts";
-import type { HostShell } from "../ports/host-shell.ts";
+import type { ExecResult, HostShell } from "../ports/host-shell.ts";
 import type { AgentDialer, ControlStream } from "../ports/node-session.ts";
 import {
   BULK_KEEP_ALIVE,
   connect,
   type Connection,
+  type ConnectOptions,
   CONTROL_KEEP_ALIVE,
   type Hop,
   type KeepAlive,
@@ -20,6 +21,9 @@ import { openFrameStream } from "./frame-stream.ts";
 import type { HandshakeLimits } from "./handshake-limits.ts";
 import { SshHostShell } from "./host-shell.ts";
 import { BULK_SOCKET, CONTROL_SOCKET, USER } from "./paths.ts";
+import { invariant } from "../core/model/invariant.ts";
+import { presentedFingerprint } from "./host-keys.ts";
+import type { SshTarget } from "./target.ts";
 
 /** The fields of a Node that are needed to connect. */
 export type NodeTarget = Pick<Node, "id" | "name" | "address" | "hostKey" | "jump">;
@@ -83,6 +87,31 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     return new SshHostShell(await this.#bulkConnection(target), { rootAccess: "is-root" });
   }
 
+  /**
+   * Logs in once and returns the host keys of the node and its jump hosts. A key with the fingerprint `newFingerprint`
+   * is accepted in place of a pinned one.
+   */
+  async readHostKeys(target: NodeTarget, newFingerprint?: string): Promise<Pick<Node, "hostKey" | "jump">> {
+    const connection = await this.#connect(target, BULK_KEEP_ALIVE, undefined, newFingerprint);
+    connection.close();
+    const jump = target.jump.map((hop, index) => ({ ...hop, hostKey: connection.jump[index]?.hostKey ?? hop.hostKey }));
+    return { hostKey: connection.hostKey, jump };
+  }
+
+  /** Runs the forced command of the cluster's key on the last of these jump hosts. */
+  async runOnJumpHost(jump: Node["jump"]): Promise<ExecResult> {
+    const [first, ...rest] = jump.map((hop) => this.#hopTo(hop, hop.hostKey));
+    invariant(first !== undefined, "there is no jump host");
+    const connection = await connect([first, ...rest], this.#connectOptions(BULK_KEEP_ALIVE));
+    try {
+      return await new SshHostShell(connection, { rootAccess: "is-root" }).exec(["true"], {
+        timeoutMs: DIAL_TIMEOUT_MS,
+      });
+    } finally {
+      connection.close();
+    }
+  }
+
   /** Closes the connections to a removed node. */
   forget(id: string): void {
     this.#controlConnections.get(id)?.close();
@@ -140,30 +169,41 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     return await this.#connect(target, keepAlive, through);
   }
 
-  async #connect(target: NodeTarget, keepAlive: KeepAlive, through: Connection | undefined): Promise<Connection> {
+  async #connect(
+    target: NodeTarget,
+    keepAlive: KeepAlive,
+    through: Connection | undefined,
+    newFingerprint?: string,
+  ): Promise<Connection> {
     if (this.#isClosed)
       throw new DavitError("unavailable", `cannot connect to ${target.name}: the coordinator is stopping`);
-    const credentials = { identities: [this.#input.privateKey] };
     // A tunnel through another node connects to the target directly, without the coordinator's jump hosts.
     const jump = through === undefined ? target.jump : [];
-    const hops = jump.map((hop): Hop => ({
-      target: hop,
-      credentials,
-      hostKeyRule: { kind: "pinned", hostKey: hop.hostKey },
-    }));
-    const nodeHop: Hop = {
-      target: { user: USER, ...target.address },
-      credentials,
-      hostKeyRule: { kind: "pinned", hostKey: target.hostKey },
-    };
-    const [first, ...rest] = hops;
-    return await connect(first === undefined ? [nodeHop] : [first, ...rest, nodeHop], {
-      handshakeLimits: this.#input.handshakeLimits,
+    const [first, ...rest] = jump.map((hop) => this.#hopTo(hop, hop.hostKey, newFingerprint));
+    const nodeHop = this.#hopTo({ user: USER, ...target.address }, target.hostKey, newFingerprint);
+    try {
+      return await connect(first === undefined ? [nodeHop] : [first, ...rest, nodeHop], {
+        ...this.#connectOptions(keepAlive),
+        ...(through === undefined ? {} : { through }),
+      });
+    } catch (error) {
+      throw withRemedy(error, target.name);
+    }
+  }
+
+  #hopTo(target: SshTarget, hostKey: string, newFingerprint?: string): Hop {
+    const credentials = { identities: [this.#input.privateKey] };
+    return { target, credentials, hostKeyRule: { kind: "pinned", hostKey, newFingerprint } };
+  }
+
+  #connectOptions(keepAlive: KeepAlive): ConnectOptions {
+    const { handshakeLimits } = this.#input;
+    return {
+      handshakeLimits,
       keepAlive,
       connectTimeoutMs: CONNECT_TIMEOUT_MS,
       handshakeTimeoutMs: HANDSHAKE_TIMEOUT_MS,
-      ...(through === undefined ? {} : { through }),
-    });
+    };
   }
 
   async #dial(connection: Connection, path: string, target: NodeTarget): Promise<Duplex> {
@@ -195,4 +235,16 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
       clearTimeout(timer);
     }
   }
+}
+
+/** Adds the remedy to the message of a login error that a retry cannot fix. A node's status has no separate hint. */
+function withRemedy(error: unknown, name: string): unknown {
+  if (!(error instanceof DavitError)) return error;
+  const { code, kind, message } = error;
+  const reinstall = `If the host was installed again, run davit node rm --force ${name}, then add it`;
+  if (kind === "ssh_keys_refused") return new DavitError(code, `${message}. ${reinstall}`, { kind, cause: error });
+  if (kind !== "host_key_changed") return error;
+  const fingerprint = presentedFingerprint(error) ?? "FINGERPRINT";
+  const accept = `If it only has a new key, run davit node update ${name} --host-key ${fingerprint}`;
+  return new DavitError(code, `${message}. ${reinstall}. ${accept}`, { kind, cause: error });
 }

@@ -20,11 +20,26 @@ export type Credentials = {
  * such line is accepted only if `acceptNew` is set.
  */
 export type HostKeyRule =
-  | { readonly kind: "pinned"; readonly hostKey: string }
+  | {
+      readonly kind: "pinned";
+      readonly hostKey: string;
+      /** The fingerprint of a key that the user accepts in place of the pinned one. */
+      readonly newFingerprint?: string | undefined;
+    }
   | { readonly kind: "known"; readonly knownHosts: readonly string[]; readonly acceptNew: boolean };
 
 /** Formats a target as "user@host:port". Port 22 is omitted. */
 export function formatTarget(target: SshTarget): string {
+  return `${target.user}@${formatAddress(target)}`;
+}
+
+/** Formats an address as "host:port". Port 22 is omitted. */
+export function formatAddress(target: SshAddress): string {
   const host = target.host.includes(":") ? `[${target.host}]` : target.host;
-  return `${target.user}@${host}${target.port === 22 ? "" : `:${target.port}`}`;
+  return `${host}${target.port === 22 ? "" : `:${target.port}`}`;
+}
+
+/** Returns whether a host name or address means the machine that uses it. */
+export function isLoopback(host: string): boolean {
+  return /^(localhost|127(\.\d+){3}|::1)$/i.test(host);
 }

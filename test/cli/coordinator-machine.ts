@@ -24,6 +24,7 @@ export class CoordinatorMachine {
   installed = hash("old");
   running = hash("old");
   previous = "";
+  isPreviousBroken = false;
   /** The format versions as the installed davit prints them. The first version of davit prints none. */
   formats = "";
   readonly done: string[] = [];
@@ -50,6 +51,7 @@ export class CoordinatorMachine {
           installed: this.installed,
           running: this.running,
           previous: this.previous && "yes",
+          previousIsBroken: this.isPreviousBroken ? "yes" : "",
           installedFormats: this.formats,
           package: this.package,
           free: this.freeKib,

@@ -142,6 +142,17 @@ describe("davit node add", () => {
     expect(cli.stderr).toContain("1 of 2 hosts could not be added");
   });
 
+  test("`node add` fails if the host is already a node and that node stays lost", async () => {
+    const details = [{ where: "membership", kind: "already_node", node: "n1", message: "already" } as const];
+    const { cli, add, backend } = await createJoinFixture(
+      {},
+      () => new DavitError("preflight_failed", "no", { details }),
+    );
+    backend.model.presence.set(backend.model.node("n1"), "lost");
+    expect(await add("root@10.0.0.11")).not.toBe(0);
+    expect(cli.stderr).toContain("the host is already node n1, but that node is lost");
+  });
+
   test("node add does not contact a host that is already a ready node", async () => {
     const { cli, add, backend, requests } = await createJoinFixture();
     backend.model.node("n1");

@@ -4,7 +4,11 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { type CoordinatorFacts, downgradeCoordinator } from "../../src/cli/upgrade/coordinator-host.ts";
+import {
+  type CoordinatorFacts,
+  downgradeCoordinator,
+  inspectCoordinator,
+} from "../../src/cli/upgrade/coordinator-host.ts";
 import { KilledHost } from "../fakes/killed-host.ts";
 
 /** A fake davit that records the schema that it is asked to migrate to. It fails if the file `full` exists. */
@@ -57,4 +61,17 @@ test("when the database cannot be migrated back, a coordinator downgrade leaves 
   writeFileSync(place("full"), "");
   await expect(back()).rejects.toThrow("the disk is full");
   expect([read("davit"), read("running"), read("davit.previous")]).toEqual([NEW, NEW, OLD]);
+});
+
+test.each([
+  ["prints its version", "#!/bin/sh\necho davit 0.1.0\n", false],
+  ["crashes", "#!/bin/sh\nkill -SEGV $$\n", true],
+  ["is empty", "", true],
+  ["is cut short", "\u007fELF", true],
+])("the inspection finds out whether a previous binary that %s is broken", async (_, previous, isBroken) => {
+  const host = new KilledHost([], { systemctl: '#!/bin/sh\necho "ExecStart={ path=$FOLDER/davit ; }"\n' });
+  writeFileSync(join(host.folder, "davit"), OLD + "# new", { mode: 0o755 });
+  writeFileSync(join(host.folder, "davit.previous"), previous, { mode: 0o755 });
+  const facts = await inspectCoordinator({ shell: host.shell, socketPath: join(host.folder, "davit.sock") });
+  expect(facts).toMatchObject({ hasPreviousBinary: true, isPreviousBinaryBroken: isBroken });
 });

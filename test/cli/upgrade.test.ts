@@ -188,6 +188,17 @@ describe("davit upgrade --back", () => {
     expect(machine.running).toBe(hash("old"));
   });
 
+  test("`upgrade --back` refuses a previous binary that does not run, before it changes an agent", async () => {
+    const machine = new CoordinatorMachine();
+    machine.previous = hash("half of the old one");
+    machine.isPreviousBroken = true;
+    const { run, knows, upgraded, cli } = await createUpgradeFixture(machine);
+    knows("n1", 2);
+    expect(await run("--back", "--yes")).not.toBe(0);
+    expect(cli.stderr).toContain("/usr/local/bin/davit.previous does not run");
+    expect([upgraded(), machine.done]).toEqual([[], []]);
+  });
+
   test("`upgrade --back` fails when there is no previous version, and does nothing if the CLI's own version is not the installed one", async () => {
     const machine = new CoordinatorMachine();
     const other = await createUpgradeFixture(machine);

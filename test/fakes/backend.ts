@@ -156,10 +156,25 @@ class FakeCluster {
     return { ...this.model.world(), state, progress: new Map(nodes.map(({ id }) => [id, upToDate])) };
   }
 
+  /** Replaced by tests that give nodes an SSH server. */
+  links: BackendInput["links"] = {
+    readHostKeys: () => Promise.reject(new DavitError("ssh_failed", "no answer")),
+    runOnJumpHost: () => Promise.reject(new DavitError("ssh_failed", "no answer")),
+  };
+
   /** Fakes for calls to agents and for operations on hosts. */
   get hosts(): Pick<
     BackendInput,
-    "joins" | "upgrades" | "calls" | "volumes" | "transfers" | "backups" | "cleanupMessageOf" | "shell"
+    | "joins"
+    | "upgrades"
+    | "calls"
+    | "volumes"
+    | "transfers"
+    | "backups"
+    | "cleanupMessageOf"
+    | "addressAdviceFor"
+    | "links"
+    | "shell"
   > {
     const work = (report: (progress: JoinProgress) => void): void => {
       for (const progress of this.joinSteps) report(progress);
@@ -214,6 +229,11 @@ class FakeCluster {
       transfers: { checkMove: async () => this.refuseMove() },
       backups: { snapshots: async (volume) => this.snapshotsOf(this.model.state.volume.get(volume)?.name ?? "") },
       cleanupMessageOf: () => "",
+      addressAdviceFor: () => undefined,
+      links: {
+        readHostKeys: (...args) => this.links.readHostKeys(...args),
+        runOnJumpHost: (jump) => this.links.runOnJumpHost(jump),
+      },
       shell: async ({ id, name }) => {
         if (this.model.presence.get(id) === "lost") throw new DavitError("ssh_failed", `connect to ${name}: no answer`);
         const stdout = `stopped the agent\n${REMOVAL_SUCCESS_LINE}\n`;

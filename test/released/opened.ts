@@ -103,6 +103,8 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
     transfers: nowhere,
     backups: nowhere,
     cleanupMessageOf: () => "",
+    addressAdviceFor: () => undefined,
+    links: nowhere,
     shell: unreachable,
     seal: (text) => text,
     sealSecret: createSecretSealer(secretKey),

@@ -101,7 +101,7 @@ test("an SSH connection to a closed port reports that there is no SSH server on 
   const host = await startFakeHost({ authorized: [] });
   await host.close();
   const failure = await failureOf(open([hopTo(host)]));
-  expect(failure.message).toContain("has no SSH server on port");
+  expect(failure.message).toContain("no SSH server answers on port");
 });
 
 test("an SSH connection without any key reports that there is no key to offer", async () => {

@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { installArgv, planEngine } from "../../src/ssh/bootstrap/engine-plan.ts";
 import { parseFacts } from "../../src/ssh/bootstrap/facts.ts";
-import { formerIdOf, hasLeftovers } from "../../src/ssh/bootstrap/leftovers.ts";
+import { formerIdOf, hasLeftovers, originalOf } from "../../src/ssh/bootstrap/leftovers.ts";
 import { checkPreflight } from "../../src/ssh/bootstrap/check-preflight.ts";
 import { overlaps } from "../../src/ssh/bootstrap/subnets.ts";
 import { CLUSTER, context, factsOf, NOW_MS } from "./host-facts.ts";
@@ -227,4 +227,26 @@ test("two networks overlap when one contains the other", () => {
   expect(overlaps("10.210.0.0/16", "10.211.0.0/16")).toBe(false);
   expect(overlaps("10.210.0.0/16", "10.210.4.4")).toBe(true);
   expect(overlaps("10.210.0.0/16", "unreachable")).toBe(false);
+});
+
+describe("a host with the files of a member", () => {
+  const nodeId = "n".repeat(25);
+  const node = JSON.stringify({ nodeId, clusterId: CLUSTER });
+  const connected = { ...context, connected: new Set([nodeId]) };
+
+  test("the host is a clone if the coordinator is connected to that member on another host", () => {
+    expect(originalOf(factsOf({ node }), connected)).toBe("web-1");
+    expect(hasLeftovers(factsOf({ node }), connected)).toBe(true);
+  });
+
+  test("the host is no clone if the coordinator's connection ends on it", () => {
+    expect(hasLeftovers(factsOf({ node, driven: "yes" }), connected)).toBe(false);
+  });
+
+  test("while the member is lost, the host keeps its identity, and the hint has the whole command", () => {
+    expect(hasLeftovers(factsOf({ node }), context)).toBe(false);
+    expect(checkPreflight(factsOf({ node }), context)[0]?.hint).toContain(
+      "davit node update web-1 --address 192.0.2.11",
+    );
+  });
 });

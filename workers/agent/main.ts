@@ -63,6 +63,7 @@ import { ensureAgentKey, loadAgentSigner } from "./session/agent-key.ts";
 import { createVolumeDisk } from "./volumes/store/volume-disk.ts";
 import { VolumeStore } from "./volumes/store/volume-store.ts";
 import { IssuerKeys } from "./session/issuer.ts";
+import { WIREGUARD_DIR } from "./network/mesh/names.ts";
 
 /** Time between notifications to systemd's watchdog: a third of the unit's WatchdogSec=30. */
 const WATCHDOG_INTERVAL_MS = 10_000;
@@ -90,7 +91,9 @@ export async function runAgent(argv: readonly string[]): Promise<number> {
         if (argv[1] === "http") return await dial(`${paths.runtimeDir}/agent.sock`);
         break;
       case "network-remove":
-        return await removeNetwork(createNetworkControllers(paths, new DockerEngine(paths.engineSocket)).controllers);
+        return await removeNetwork(
+          createNetworkControllers(paths, new DockerEngine(paths.engineSocket), () => false).controllers,
+        );
     }
     throw new DavitError("invalid_input", `unknown arguments for davit agent: "${argv.join(" ")}"`, {
       hint: "davit agent | davit agent keygen | davit agent dial control|http | davit agent network-remove",
@@ -168,7 +171,7 @@ async function createComponents(paths: AgentPaths, config: NodeConfig, store: Vo
     publishedPorts(core),
   );
   const conntrack = new Conntrack(runOnHost);
-  const { controllers, ingress } = createNetworkControllers(paths, engine);
+  const { controllers, ingress } = createNetworkControllers(paths, engine, () => core.isConnected);
   const signer = await loadAgentSigner(`${paths.configDir}/agent.key`);
   const core: AgentCore = await AgentCore.load(
     {
@@ -234,6 +237,7 @@ function createServiceActivity(conntrack: Conntrack, ingress: IngressController,
 function createNetworkControllers(
   paths: AgentPaths,
   engine: DockerEngine,
+  isCoordinatorConnected: () => boolean,
 ): { readonly controllers: readonly NetworkController[]; readonly ingress: IngressController } {
   const run = runOnHost;
   const endpointResolver = new EndpointResolver(resolveHostName, createLog("firewall"));
@@ -253,6 +257,8 @@ function createNetworkControllers(
       log: createLog("mesh"),
       keyPath: meshKeyPath(paths),
       directory: `${paths.stateDir}/mesh`,
+      wireguardDirectory: WIREGUARD_DIR,
+      isCoordinatorConnected,
       unitDirectory: UNIT_DIRECTORY,
       recheckIntervalMs: MESH_RECHECK_INTERVAL_MS,
     }),

@@ -15,6 +15,7 @@ import { confirmHostKeys, HostKeyPrompt, newHostKeyOf, withHostKey } from "./hos
 import { JoinProgressPrinter } from "./join-progress.ts";
 import { JoinPrompts } from "./join-prompts.ts";
 import { suggestRebalance } from "./suggest-rebalance.ts";
+import { isLoopback } from "../../ssh/target.ts";
 
 type Flags = {
   readonly identity?: readonly string[];
@@ -247,7 +248,12 @@ async function findExistingMember(
   const name = error.details[0]?.node;
   const node = name === undefined ? undefined : await client("GET /v1/nodes/{ref}", { ref: name });
   // If the node is registered with a different address, the user must decide which address is right.
-  return node !== undefined && hasAddress(node, request) ? node : undefined;
+  // A host that joined as localhost is registered with its own address.
+  if (node === undefined || !(hasAddress(node, request) || isLoopback(request.host))) return undefined;
+  if (node.presence !== "lost") return node;
+  throw new DavitError("unavailable", `the host is already node ${node.name}, but that node is lost: ${node.message}`, {
+    hint: "davit status shows what to do",
+  });
 }
 
 function hasAddress({ address }: NodeView, { host, port }: Pick<JoinRequest, "host" | "port">): boolean {

@@ -202,6 +202,7 @@ const nodeActivate = buildCommand<Record<never, never>, [string], CliContext>({
 
 type UpdateFlags = {
   readonly address?: string;
+  readonly hostKey?: string;
   readonly name?: string;
   readonly endpoint?: string;
   readonly generic?: readonly string[];
@@ -209,7 +210,7 @@ type UpdateFlags = {
 
 /** davit node update NODE --address host[:port] --endpoint host[:port] --name NAME --generic gpu=2 */
 const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
-  docs: { brief: "change a node's address, endpoint, name or generic resources" },
+  docs: { brief: "change a node's address, host key, endpoint, name or generic resources" },
   parameters: {
     positional: NODE_REF,
     flags: {
@@ -217,8 +218,15 @@ const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
         kind: "parsed",
         parse: String,
         optional: true,
-        brief: "new SSH address of the node; the host key must be the same",
+        brief: "new SSH address of the node",
         placeholder: "HOST[:PORT]",
+      },
+      hostKey: {
+        kind: "parsed",
+        parse: String,
+        optional: true,
+        brief: "accept the new SSH host key with this fingerprint, as ssh-keygen -lf prints it on the host",
+        placeholder: "SHA256:…",
       },
       name: { kind: "parsed", parse: String, optional: true, brief: "its new name", placeholder: "NAME" },
       endpoint: {
@@ -240,9 +248,13 @@ const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
   },
   async func(flags, ref) {
     if (Object.values(flags).every((flag) => flag === undefined))
-      throw new DavitError("invalid_input", "nothing to change: give --address, --endpoint, --name or --generic");
+      throw new DavitError(
+        "invalid_input",
+        "nothing to change: give --address, --host-key, --endpoint, --name or --generic",
+      );
     const patch: NodePatch = {
       ...(flags.name === undefined ? {} : { name: flags.name }),
+      ...(flags.hostKey === undefined ? {} : { hostKeyFingerprint: flags.hostKey }),
       ...(flags.generic === undefined ? {} : { generic: parseGenericResources(flags.generic) }),
       ...(flags.endpoint === undefined
         ? {}
@@ -256,7 +268,7 @@ const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
     );
     printResult(
       this,
-      `${node.name} is at ${node.address}${generic.length === 0 ? "" : ` and has ${generic.join(" ")}`}`,
+      `${node.name} is at ${node.address}${flags.hostKey === undefined ? "" : `, with the host key ${flags.hostKey}`}${generic.length === 0 ? "" : ` and has ${generic.join(" ")}`}`,
     );
   },
 });

@@ -188,6 +188,10 @@ async function downgradeCluster(
           : `davit upgrade and davit install keep it as ${facts.binary}.previous`,
     });
   }
+  if (facts.isPreviousBinaryBroken)
+    throw new DavitError("conflict", `cannot return to the previous version: ${facts.binary}.previous does not run`, {
+      hint: "nothing was changed. Put the binary of the previous release at that path, then run the same command again",
+    });
   const formats = facts.previousFormats;
   const nodes = await listNodesIfReachable(context, facts);
   await checkServicesSupported(context, nodes, formats.protocol);

@@ -72,6 +72,8 @@ export type CoordinatorFacts = {
   readonly installedHash: string;
   /** True if a previous version is stored next to the binary. */
   readonly hasPreviousBinary: boolean;
+  /** True if that previous version does not even print its version. */
+  readonly isPreviousBinaryBroken: boolean;
   /** The formats that the installed and the previous binary support. */
   readonly installedFormats: Formats;
   readonly previousFormats: Formats;
@@ -106,6 +108,7 @@ export async function inspectCoordinator({ shell, socketPath }: CoordinatorHost)
     binary: fact("binary"),
     installedHash: fact("installed"),
     hasPreviousBinary: fact("previous") !== "",
+    isPreviousBinaryBroken: fact("previousIsBroken") !== "",
     installedFormats: parseFormats(fact("installedFormats")),
     previousFormats: parseFormats(fact("previousFormats")),
     package: fact("package"),

@@ -13,24 +13,31 @@ import {
 } from "../../core/commands/volumes/node-data.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import { ID_BYTES, idFromBytes, type NodeId } from "../../core/model/ids.ts";
+import { asId, ID_BYTES, idFromBytes, type NodeId } from "../../core/model/ids.ts";
 import { type AuditDraft, DEFAULT_MESH_PORT, type Node } from "../../core/model/records.ts";
 import { nextSubnet, parseCidr } from "../../core/model/subnets.ts";
 import type { State } from "../../core/model/world.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Random } from "../../ports/random.ts";
-import { joinHost, type JoinOutcome } from "../../ssh/bootstrap/join-host.ts";
+import { joinHost, type JoinInput, type JoinOutcome } from "../../ssh/bootstrap/join-host.ts";
 import type { HandshakeLimits } from "../../ssh/handshake-limits.ts";
 import type { CommitQueue } from "../commit-queue.ts";
 import type { AgentBinaries } from "./agent-binary.ts";
 import { ActiveJoins } from "./active-joins.ts";
 import { nodeEvent } from "../sessions/report-batcher.ts";
+import type { CommandContext } from "../../core/commands/command.ts";
+import { updateNode } from "../../core/commands/nodes.ts";
+import { deepEqual } from "../../core/model/canonical.ts";
+import { fingerprintOf } from "../../ssh/host-keys.ts";
+import type { Coordinator } from "../coordinator.ts";
 
 /**
  * Timeout from committing the node record to the first heartbeat. The agent has already responded, so only the session
  * is missing.
  */
 const READY_TIMEOUT_MS = 20_000;
+/** Longer than the keep-alives need to close the connection to a host that has stopped. */
+const DEAD_CONNECTION_MS = 7_000;
 const POLL_INTERVAL_MS = 50;
 const NODE_NAME_PATTERN = /^[a-z0-9][a-z0-9.-]{0,62}$/;
 
@@ -38,17 +45,21 @@ export type NodeJoinerInput = {
   readonly queue: CommitQueue;
   readonly clock: Clock;
   readonly random: Random;
+  readonly commandContext: () => CommandContext;
   readonly handshakeLimits: HandshakeLimits;
   readonly issuerKeys: () => readonly string[];
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
   readonly binaryFor: AgentBinaries;
-  readonly connections: { isReady(id: NodeId): boolean; messageOf(id: NodeId): string };
+  readonly connections: Pick<Coordinator, "isReady" | "isConnected" | "connectionStatusOf" | "messageOf">;
   /**
    * Pauses the cleanup of removed hosts, because the joining host may be one of them. Returns a function that resumes
    * the cleanup.
    */
   readonly pauseCleanup: () => Promise<() => void>;
 };
+
+/** The name and subnet that a running join has reserved, and the host key that it has accepted. */
+type JoinAttempt = { name?: string; subnet?: string; hostKey?: string };
 
 export class NodeJoiner {
   readonly #input: NodeJoinerInput;
@@ -85,15 +96,19 @@ export class NodeJoiner {
       trackProgress(progress);
       report(progress);
     };
-    const reserved: { name?: string; subnet?: string } = {};
+    const attempt: JoinAttempt = {};
     const resumeCleanup = await this.#input.pauseCleanup();
     try {
-      return await this.#bootstrap(request, reserved, onProgress, signal, actor);
+      return await this.#bootstrap(request, attempt, onProgress, signal, actor);
+    } catch (error) {
+      const node = memberAtAddress(this.#input.queue.state, request, error);
+      if (node === undefined || attempt.hostKey === undefined || attempt.hostKey === node.hostKey) throw error;
+      return await this.#replaceHostKey(node, attempt.hostKey, onProgress, actor);
     } finally {
       resumeCleanup();
       this.#activeJoins.end(host);
-      if (reserved.name !== undefined) this.#reservedNames.delete(reserved.name);
-      if (reserved.subnet !== undefined) this.#reservedSubnets.delete(reserved.subnet);
+      if (attempt.name !== undefined) this.#reservedNames.delete(attempt.name);
+      if (attempt.subnet !== undefined) this.#reservedSubnets.delete(attempt.subnet);
     }
   }
 
@@ -104,7 +119,7 @@ export class NodeJoiner {
 
   async #bootstrap(
     request: JoinRequest,
-    reserved: { name?: string; subnet?: string },
+    attempt: JoinAttempt,
     report: (progress: JoinProgress) => void,
     signal: AbortSignal,
     actor: string,
@@ -118,12 +133,14 @@ export class NodeJoiner {
       request: access,
       clusterId: cluster.id,
       nodeId: id,
-      nameOf: (hostName) => (reserved.name = this.#reserveName(request.name ?? hostName)),
+      nameOf: (hostName) => (attempt.name = this.#reserveName(request.name ?? hostName)),
       addressPool: cluster.addressPool,
       mesh: { port: cluster.meshPort ?? DEFAULT_MESH_PORT, encryption: cluster.encryption ?? "wireguard" },
       published: servicesByPublishedPort(queue.state),
       ...(meshEndpoint === undefined ? {} : { meshHost: meshEndpoint.host }),
       members: new Map([...queue.state.node.values()].map((node) => [node.id as string, node.name])),
+      connected: this.#snapshotConnections(),
+      onHostKey: (key) => (attempt.hostKey = key),
       removed: { ids: new Set(queue.state.removedNode.keys()), volumes: volumesOnRemovedNodes(queue.state) },
       issuerKeys: issuerKeys(),
       clusterKey,
@@ -139,17 +156,52 @@ export class NodeJoiner {
         report(progress);
       },
     });
-    reserved.subnet = this.#reserveSubnet(cluster.addressPool);
-    const recovered = await this.#commitNode(id, request, outcome, reserved.subnet, actor);
+    attempt.subnet = this.#reserveSubnet(cluster.addressPool);
+    const recovered = await this.#commitNode(id, request, outcome, attempt.subnet, actor);
     const message = describeRecoveredData(recovered);
     if (message !== "") report({ step: "volumes", state: "done", message, elapsedMs: 0 });
+    for (const text of describeReplacedNodes(queue.state, id))
+      report({ step: "address", state: "done", message: text, elapsedMs: 0 });
     await this.#waitUntilReady(id, outcome.nodeName);
     report({
       step: "ready",
       state: "done",
-      message: `${outcome.nodeName} is ready, its containers get addresses of ${reserved.subnet}`,
+      message: `${outcome.nodeName} is ready, its containers get addresses of ${attempt.subnet}`,
       elapsedMs: clock.bootMs() - startedMs,
     });
+    return id;
+  }
+
+  #snapshotConnections(): NonNullable<JoinInput["connected"]> {
+    const { queue, clock, connections } = this.#input;
+    const sessionOf = (id: NodeId): number | undefined =>
+      connections.isConnected(id) ? connections.connectionStatusOf(id).sessionCount : undefined;
+    const ids = [...queue.state.node.keys()].filter((id) => connections.isConnected(asId(id)));
+    const sessions = new Map<string, number | undefined>(ids.map((id) => [id, sessionOf(asId(id))]));
+    return {
+      ids: new Set(ids),
+      isAlive: async (id) => {
+        await clock.sleep(DEAD_CONNECTION_MS);
+        return sessionOf(asId(id)) === sessions.get(id);
+      },
+    };
+  }
+
+  /** Pins the host key that the user has accepted for a host that is already a node. */
+  async #replaceHostKey(
+    { id, name, jump }: Node,
+    hostKey: string,
+    report: (progress: JoinProgress) => void,
+    actor: string,
+  ): Promise<NodeId> {
+    const { queue, commandContext } = this.#input;
+    const message = `${name} has a new host key: ${fingerprintOf(hostKey)}`;
+    await queue.commit((state) => ({
+      ...updateNode({ ref: id, patch: {}, hostKeys: { hostKey, jump } })(state, commandContext()),
+      audit: [{ actor, action: "node.update", subject: name, outcome: "ok", message }],
+    }));
+    await this.#waitUntilReady(id, name);
+    report({ step: "ready", state: "done", message, elapsedMs: 0 });
     return id;
   }
 
@@ -161,16 +213,18 @@ export class NodeJoiner {
     actor: string,
   ): Promise<RecoveredData> {
     const { queue, clock } = this.#input;
+    const { host, meshHost } = outcome.address;
+    const meshEndpoint = request.meshEndpoint ?? (meshHost === undefined ? undefined : { host: meshHost });
     const node: Node = {
       id,
       index: 1,
       name: outcome.nodeName,
-      address: { host: request.host, port: request.port },
+      address: { host, port: request.port },
       hostKey: outcome.hostKey,
       agentKey: outcome.agentKey,
       jump: outcome.jump,
       labels: request.labels ?? {},
-      ...(request.meshEndpoint === undefined ? {} : { meshEndpoint: request.meshEndpoint }),
+      ...(meshEndpoint === undefined ? {} : { meshEndpoint }),
       availability: "active",
       subnet,
       reserved: { cpus: 0, memoryBytes: 0, generic: {} },
@@ -270,6 +324,21 @@ export class NodeJoiner {
     this.#reservedSubnets.add(subnet);
     return subnet;
   }
+}
+
+/** Returns the node if the join failed because the host is that node already, at the same address. */
+function memberAtAddress(state: State, { host, port }: JoinRequest, error: unknown): Node | undefined {
+  const details = error instanceof DavitError ? error.details : [];
+  const name = details.find(({ kind }) => kind === "already_node")?.node;
+  return [...state.node.values()].find((node) => node.name === name && deepEqual(node.address, { host, port }));
+}
+
+/** Describes the older nodes that have the address of a node that has just joined. */
+function describeReplacedNodes({ node: nodes }: State, id: NodeId): readonly string[] {
+  const joined = nodes.get(id);
+  return [...nodes.values()]
+    .filter((node) => node.id !== id && deepEqual([node.address, node.jump], [joined?.address, joined?.jump]))
+    .map(({ name }) => `${name} had this address before. If this host replaces it, run davit node rm --force ${name}`);
 }
 
 const NO_RECOVERED_DATA: RecoveredData = { changes: [], found: [], missing: [] };

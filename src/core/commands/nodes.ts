@@ -24,10 +24,12 @@ const MAX_LABEL_VALUE_CHARS = 1_024;
 const GENERIC_ID = /^[a-zA-Z0-9_./:=@+-]{1,128}$/;
 const GENERIC_KIND = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/;
 
-/** Changes a node's name, availability, labels or address. Availability `active` also undoes `confirm-dead`. */
+/** Changes a node's name, availability, labels, address or host keys. Availability `active` also undoes `confirm-dead`. */
 export function updateNode(input: {
   readonly ref: string;
   readonly patch: NodePatch;
+  /** The host keys that the node and its jump hosts have presented and the user has accepted. */
+  readonly hostKeys?: Pick<Node, "hostKey" | "jump"> | undefined;
   readonly ifMatch?: IfMatch | undefined;
 }): Command<Node> {
   return (state, { nowMs }) => {
@@ -43,6 +45,7 @@ export function updateNode(input: {
     const isStillDead = confirmedDeadAtMs !== undefined && patch.availability !== "active";
     const next: Unindexed<"node"> = {
       ...rest,
+      ...input.hostKeys,
       name: patch.name ?? node.name,
       availability: patch.availability ?? node.availability,
       labels: patchMap(node.labels, patch.labels),
@@ -220,6 +223,7 @@ function describeNodeChange(before: Node, after: Node, nowMs: number): string {
     deepEqual(before.address, after.address)
       ? ""
       : `address ${before.address.host}:${before.address.port} → ${after.address.host}:${after.address.port}`,
+    before.hostKey === after.hostKey && deepEqual(before.jump, after.jump) ? "" : "new host key",
     deepEqual(before.meshEndpoint ?? {}, after.meshEndpoint ?? {})
       ? ""
       : `other nodes reach its mesh at ${describeEndpoint(after.meshEndpoint ?? { host: after.address.host })}`,

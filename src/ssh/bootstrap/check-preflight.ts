@@ -172,7 +172,9 @@ function checkMembership(facts: HostFacts, context: PreflightContext): readonly 
   return blocker(
     "membership",
     `the host is already node ${name} of this cluster`,
-    `use \`davit node update ${name} --address\` if its address changed, or remove it first (davit node rm ${name})`,
+    facts.installed.isCoordinatorConnected
+      ? `to reach it at this address from now on: davit node update ${name} --address ${context.sshAddress}`
+      : `if it is ${name} with a new address: davit node update ${name} --address ${context.sshAddress}. If it is a clone of ${name}, start ${name} and add the clone again`,
     { kind: "already_node", node: name },
   );
 }

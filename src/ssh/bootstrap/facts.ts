@@ -30,6 +30,8 @@ export type HostFacts = {
   readonly listeningPorts: readonly string[];
   /** The host's IPv4 addresses and routes, each with its network interface. */
   readonly networks: readonly { readonly link: string; readonly cidr: string }[];
+  /** The source address of the host's default route. Empty if it has none. */
+  readonly ownAddress: string;
   readonly packageManager: "apt" | "dnf" | undefined;
   readonly dpkgAudit: string;
   readonly dpkgLockHolder: string;
@@ -109,6 +111,7 @@ export function parseFacts(output: string): HostFacts {
     networks: [...lines("addresses"), ...lines("routes")]
       .map((line) => firstTwoWords(line))
       .map(([link, cidr]) => ({ link, cidr })),
+    ownAddress: text("own-address"),
     packageManager: packageManagers.includes("apt-get") ? "apt" : packageManagers.includes("dnf") ? "dnf" : undefined,
     dpkgAudit: text("dpkg-audit"),
     dpkgLockHolder: text("dpkg-lock"),

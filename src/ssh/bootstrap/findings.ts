@@ -22,6 +22,8 @@ export type PreflightContext = Membership & {
   readonly published: ReadonlyMap<string, string>;
   /** The host name or address at which other nodes reach the host. */
   readonly host: string;
+  /** The SSH address as the user wrote it, for hints. */
+  readonly sshAddress: string;
   /**
    * The coordinator's wall clock time halfway through the preflight script. `wallErrorMs` is half of the script's
    * duration, which is the margin of error when clocks are compared.

@@ -11,6 +11,16 @@ import authorizeKeyScript from "../scripts/authorize-jump-key.sh" with { type: "
 export type PinnedHop = SshTarget & { readonly hostKey: string };
 
 /**
+ * Returns the authorized_keys line for a jump host. Whatever command the key requests, sshd runs one that deletes this
+ * line. So `davit node rm` can take the key away without the user's login.
+ */
+export function jumpKeyLine(publicKey: string): string {
+  const [type = "", key = ""] = publicKey.trim().split(/\s+/);
+  const command = `sed -i --follow-symlinks /${key.replaceAll(/\W/g, ".")}/d .ssh/authorized_keys`;
+  return `restrict,port-forwarding,command="${command}" ${type} ${key} davit`;
+}
+
+/**
  * Authorizes the cluster's key on the jump hosts and returns them with their host keys. Runs one step per jump host.
  */
 export async function authorizeOnHops(
@@ -18,8 +28,8 @@ export async function authorizeOnHops(
   hops: readonly Connection[],
   publicKey: string,
 ): Promise<readonly PinnedHop[]> {
-  const [type = "", key = ""] = publicKey.trim().split(/\s+/);
-  const line = `restrict,port-forwarding,command="echo this key forwards only >&2; exit 126" ${type} ${key} davit`;
+  const [, key = ""] = publicKey.trim().split(/\s+/);
+  const line = jumpKeyLine(publicKey);
   for (const hop of hops) {
     await steps.run("hop", `allow the cluster's key to connect through ${hop.target.host}`, async () => {
       const shell = new SshHostShell(hop, { rootAccess: "is-root" });

@@ -21,7 +21,7 @@ import { ensureFirewall } from "./host-firewall.ts";
 import { authorizeOnHops, type PinnedHop } from "./hops.ts";
 import type { MeshSettings } from "./network-plan.ts";
 import { CONTROL_SOCKET, USER } from "../paths.ts";
-import { removeLeftovers } from "./leftovers.ts";
+import { originalOf, removeLeftovers } from "./leftovers.ts";
 import { preflight } from "./preflight.ts";
 import { type StepProgress, type StepRunner, createStepRunner } from "./steps.ts";
 import {
@@ -32,6 +32,9 @@ import {
   type RootShell,
   type UserAccess,
 } from "./user-connection.ts";
+import { formatAddress, isLoopback } from "../target.ts";
+import { type ChosenAddress, chooseOwnAddress } from "./own-address.ts";
+import { parseNodeFile } from "./node-file.ts";
 
 export type JoinInput = {
   readonly request: UserAccess;
@@ -47,6 +50,10 @@ export type JoinInput = {
   readonly meshHost?: string;
   /** The names of the cluster's nodes, by ID. */
   readonly members: ReadonlyMap<string, string>;
+  /** The IDs of the nodes that were connected when the join began, and a check that such a connection is still alive. */
+  readonly connected?: { readonly ids: ReadonlySet<string>; readonly isAlive: (id: string) => Promise<boolean> };
+  /** Called after the login, with the host key that the user has accepted. */
+  readonly onHostKey?: (hostKey: string) => void;
   /** The IDs of removed nodes, and the volumes that may still be on their hosts. Absent if there are none. */
   readonly removed?: { readonly ids: ReadonlySet<string>; readonly volumes: readonly string[] };
   /** The token issuer's public keys, as JWK JSON. */
@@ -64,6 +71,7 @@ export type JoinInput = {
 
 export type JoinOutcome = {
   readonly nodeName: string;
+  readonly address: ChosenAddress;
   readonly hostKey: string;
   /** The agent's public key, as JWK JSON. */
   readonly agentKey: string;
@@ -83,6 +91,7 @@ const CHALLENGE_TIMEOUT_MS = 15_000;
 export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
   const steps = createStepRunner(input.report, input.nowMs);
   const connection = await connectStep(steps, input.request, input.handshakeLimits);
+  input.onHostKey?.(connection.hostKey);
   let uploadConnection: Connection | undefined;
   try {
     const { root, facts, formerId } = await preflightStep(steps, input, connection);
@@ -103,7 +112,16 @@ export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
     await steps.run("answer", "connect to the agent with the cluster's key", () =>
       verifyAgentConnection(input, connection.hostKey, jump),
     );
-    const outcome = { nodeName, hostKey: connection.hostKey, agentKey: preparedAgent.agentKey, jump, facts, volumes };
+    const address = await addressStep(steps, input, facts, connection.hostKey);
+    const outcome = {
+      nodeName,
+      address,
+      hostKey: connection.hostKey,
+      agentKey: preparedAgent.agentKey,
+      jump,
+      facts,
+      volumes,
+    };
     return formerId === undefined ? outcome : { ...outcome, formerId };
   } finally {
     uploadConnection?.close();
@@ -159,24 +177,63 @@ function preflightStep(
   connection: Connection,
 ): Promise<{ readonly root: RootShell; readonly facts: HostFacts; readonly formerId: string | undefined }> {
   const { clusterId, addressPool, mesh, published, members, removed, request } = input;
-  const membership = { clusterId, members, removed: removed?.ids ?? new Set(), takesOver: request.takeOver === true };
+  const membership = {
+    clusterId,
+    members,
+    connected: input.connected?.ids ?? new Set<string>(),
+    removed: removed?.ids ?? new Set(),
+    takesOver: request.takeOver === true,
+  };
   const host = input.meshHost ?? request.host;
   return steps.run("preflight", "check the host", async (reportProgress) => {
     const root = await openRootShell(connection, request.sudoPassword);
     const { facts, warnings, formerId } = await preflight({
       shell: root.shell,
-      context: { ...membership, addressPool, mesh, published, host },
+      context: { ...membership, addressPool, mesh, published, host, sshAddress: formatAddress(request) },
       rootErrors: root.problems,
       wallNowMs: input.wallNowMs,
       cleanUp: (currentFacts) =>
-        steps.run("leftovers", "remove the leftovers of an earlier installation", () =>
-          removeLeftovers(root.shell, currentFacts, clusterId),
-        ),
+        steps.run("leftovers", "remove the leftovers of an earlier installation", async () => {
+          if (originalOf(currentFacts, membership) !== undefined) await confirmClone(input, currentFacts);
+          return await removeLeftovers(root.shell, currentFacts, membership);
+        }),
     });
     for (const finding of warnings) reportProgress(`${finding.message}; ${finding.hint}`);
     const message = `${facts.os.name}, ${facts.machine}, kernel ${facts.kernel}: the host can join`;
     return { value: { root, facts, formerId }, message };
   });
+}
+
+/** A node that has just rebooted looks like a clone until its old connection times out. It must keep its identity. */
+async function confirmClone({ connected, request }: JoinInput, facts: HostFacts): Promise<void> {
+  const node = parseNodeFile(facts.installed.node);
+  if (node !== undefined && (await connected?.isAlive(node.nodeId)) === true) return;
+  throw new DavitError(
+    "unavailable",
+    `cannot tell whether ${request.host} is a node or its clone: the node has just disconnected`,
+    {
+      hint: "nothing was changed; run the same command again",
+    },
+  );
+}
+
+/** Replaces a loopback address with the host's own address. Behind a jump host, loopback means the jump host. */
+async function addressStep(
+  steps: StepRunner,
+  input: JoinInput,
+  facts: HostFacts,
+  hostKey: string,
+): Promise<ChosenAddress> {
+  const { request } = input;
+  if (!isLoopback(request.host) || request.jump.length > 0) return { host: request.host };
+  const answersAt = (host: string): Promise<boolean> =>
+    verifyAgentConnection({ ...input, request: { ...request, host } }, hostKey, []).then(
+      () => true,
+      () => false,
+    );
+  return await steps.run("address", "find the host's own address", () =>
+    chooseOwnAddress(request.host, facts, answersAt),
+  );
 }
 
 /** Returns, for each volume name, whether the volume exists on the host. */

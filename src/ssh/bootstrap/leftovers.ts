@@ -17,6 +17,8 @@ export type Membership = {
   readonly clusterId: string;
   /** The names of the cluster's nodes, by ID. */
   readonly members: ReadonlyMap<string, string>;
+  /** The IDs of the nodes that the coordinator is connected to. */
+  readonly connected?: ReadonlySet<string>;
   /** The IDs of the removed nodes that the cluster has records of. */
   readonly removed?: ReadonlySet<string>;
   /** True for --take-over: the user confirms that the host's previous cluster no longer exists. */
@@ -34,11 +36,22 @@ export function formerIdOf({ installed }: HostFacts, { clusterId, removed }: Mem
 }
 
 /**
+ * Returns the name of the node that the host is a clone of, or undefined. The host has the files of a node that is
+ * connected, but that connection does not end on this host.
+ */
+export function originalOf({ installed }: HostFacts, { members, connected }: Membership): string | undefined {
+  const node = parseNodeFile(installed.node);
+  if (node === undefined || installed.isCoordinatorConnected || connected?.has(node.nodeId) !== true) return undefined;
+  return members.get(node.nodeId);
+}
+
+/**
  * Returns whether a host has leftovers of an earlier membership. An interrupted join has no leftovers, because its
  * agent had no tasks yet. Leftovers of another cluster count only with --take-over, and never while that cluster's
  * coordinator is connected.
  */
 export function hasLeftovers(facts: HostFacts, membership: Membership): boolean {
+  if (originalOf(facts, membership) !== undefined) return true;
   const node = parseNodeFile(facts.installed.node);
   if (node === undefined || membership.members.has(node.nodeId)) return false;
   if (node.clusterId !== membership.clusterId)
@@ -57,15 +70,19 @@ const TIMEOUT_MS = 180_000;
 export async function removeLeftovers(
   shell: HostShell,
   facts: HostFacts,
-  clusterId: string,
+  membership: Membership,
 ): Promise<StepOutcome<void>> {
-  const isSameCluster = parseNodeFile(facts.installed.node)?.clusterId === clusterId;
-  const argv = scriptArgv("davit-leftovers", REMOVAL_SCRIPT, "keep-volumes", isSameCluster ? "own" : "foreign");
+  const original = originalOf(facts, membership);
+  const keepsNodeFile =
+    original === undefined && parseNodeFile(facts.installed.node)?.clusterId === membership.clusterId;
+  const argv = scriptArgv("davit-leftovers", REMOVAL_SCRIPT, "keep-volumes", keepsNodeFile ? "own" : "foreign");
   const result = await shell.exec(argv, { root: true, timeoutMs: TIMEOUT_MS });
   const outputLines = [...result.stdout.trim().split("\n"), ...result.stderr.trim().split("\n")].filter(
     (line) => line !== "" && line !== REMOVAL_FAILURE_LINE,
   );
-  if (result.exitCode === 0) return { value: undefined, message: outputLines.join("; ") };
+  const cloneNote =
+    original === undefined ? [] : [`the host is a clone of node ${original}, so it gets a new identity`];
+  if (result.exitCode === 0) return { value: undefined, message: [...cloneNote, ...outputLines].join("; ") };
   throw new DavitError(
     "bootstrap_failed",
     `cannot remove the leftovers of an earlier installation on ${shell.target}: ${outputLines.at(-1) ?? "there is no error message"}`,

@@ -82,6 +82,9 @@ section addresses
 ip -4 -o addr show | awk '{ print $2, $4 }'
 section routes
 ip -4 route show table main | awk '$1 != "default" { for (i = 1; i < NF; i++) if ($i == "dev") print $(i + 1), $1 }'
+# The source address of the default route. No packet is sent.
+section own-address
+ip -4 -o route get 192.0.2.1 | sed -n 's/.* src \([0-9.]*\).*/\1/p'
 section firewalls
 has ufw && ufw status | grep -q '^Status: active' && echo ufw
 systemctl is-active -q firewalld && echo firewalld

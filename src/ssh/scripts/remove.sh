@@ -50,7 +50,7 @@ remove_ufw_rules() {
 
 # Reads the mesh's port from its configuration, so this must run before the network is removed.
 remove_firewalld_rules() {
-  mesh_port=$(sed -n 's/^ListenPort = //p' "$STATE_DIR/mesh/wireguard.conf")
+  mesh_port=$(sed -n 's/^ListenPort = //p' /etc/wireguard/davit/wireguard.conf "$STATE_DIR/mesh/wireguard.conf")
   for port in $mesh_port $TUNNEL_PORT; do
     firewall-cmd -q --remove-port="$port/udp"
     firewall-cmd -q --permanent --remove-port="$port/udp"

@@ -33,6 +33,8 @@ class Mesh {
     log: silentLog,
     keyPath: "/nowhere/mesh.key",
     directory: "/nowhere/mesh",
+    wireguardDirectory: "/nowhere/wireguard",
+    isCoordinatorConnected: () => true,
     unitDirectory: "/nowhere",
     recheckIntervalMs: 25_000,
   });

@@ -33,6 +33,8 @@ const mesh = new MeshController({
   log: createLog("mesh"),
   keyPath: `${DIRECTORY}/mesh.key`,
   directory: `${DIRECTORY}/mesh`,
+  wireguardDirectory: `${DIRECTORY}/wireguard`,
+  isCoordinatorConnected: () => true,
   unitDirectory: "/etc/systemd/system",
   recheckIntervalMs: 0,
 });

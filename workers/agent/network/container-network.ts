@@ -7,7 +7,7 @@ import type { ContainerNetwork } from "../../../src/ports/node-network.ts";
 import { bridgeOptions } from "../engine/bridge-options.ts";
 import { resolvConfPath } from "./dns/dns-controller.ts";
 import { bridgeMtu } from "./mesh/plan-mesh.ts";
-import { linkMtu } from "./mesh/underlay.ts";
+import { findUplinks, linkMtu } from "./mesh/underlay.ts";
 import type { HostCommand } from "./run-command.ts";
 
 /** `resolvConfDirectory` is where the DNS controller writes the tasks' resolv.conf files. */
@@ -19,7 +19,7 @@ export function createContainerNetwork(
   return {
     async bridgeOptions(name) {
       const { version } = await engine.info();
-      return bridgeOptions(name, version, bridgeMtu(await linkMtu(run, [], mtuOfLink)));
+      return bridgeOptions(name, version, bridgeMtu(linkMtu(await findUplinks(run, []), mtuOfLink)));
     },
     resolvConf(task) {
       const path = resolvConfPath(resolvConfDirectory, task);

@@ -2,8 +2,7 @@
 // the kernel's state and changes only what differs. It also writes a setup script, with which the mesh's systemd unit
 // can restore everything without the agent.
 
-import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
-import { dirname } from "node:path";
+import { readFile, rm, writeFile } from "node:fs/promises";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import { deepEqual } from "../../../../src/core/model/canonical.ts";
 import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
@@ -14,11 +13,13 @@ import { EchoServer } from "../check/echo-server.ts";
 import { ensureMeshKey } from "../mesh-key.ts";
 import { type HostCommand, mustRun } from "../run-command.ts";
 import { planMeshCommands, planMeshRemoval, type MeshCommands, differsFromPlan } from "./changes.ts";
+import { readIfExists, writeIfChanged } from "./files.ts";
+import { checkMachine, readFirmwareId } from "./machine-record.ts";
 import { MESH_LINK, MESH_TABLE } from "./names.ts";
 import { renderPacketRules } from "./packet-rules.ts";
 import { type MeshPlan, planMesh, renderWireguard, type Underlay } from "./plan-mesh.ts";
 import { EMPTY_STATE, type HostState, type MeshState, readMeshState } from "./read-state.ts";
-import { EndpointResolver, type Lookup, linkMtu } from "./underlay.ts";
+import { EndpointResolver, findUplinks, type Lookup, linkMtu } from "./underlay.ts";
 import { renderSetupFiles, renderUnit, WIREGUARD_UNIT_NAME } from "./wireguard-unit.ts";
 
 export type MeshControllerDeps = {
@@ -30,6 +31,9 @@ export type MeshControllerDeps = {
   readonly keyPath: string;
   /** The directory for the mesh's files, inside the agent's state directory. */
   readonly directory: string;
+  /** The directory for WireGuard's configuration. Ubuntu's AppArmor profile lets `wg` read only below /etc/wireguard. */
+  readonly wireguardDirectory: string;
+  readonly isCoordinatorConnected: () => boolean;
   /** The directory for systemd unit files. */
   readonly unitDirectory: string;
   /** An unchanged mesh is checked again only after this time, because a check runs a dozen commands. */
@@ -75,9 +79,10 @@ export class MeshController implements NetworkController {
   async #reconcile(mesh: MeshView["mesh"], node: MeshView["node"]): Promise<void> {
     const { run } = this.#deps;
     let state = await readMeshState(run);
-    const underlay = await this.#readUnderlay(mesh, state);
+    const { underlay, uplinks } = await this.#readUnderlay(mesh, state);
     const plan = planMesh(mesh, node.nodeId, underlay);
     if (plan === undefined) return;
+    await this.#refuseClone(state, uplinks);
     await this.#applySysctls(plan, "before");
     const isStateStale =
       plan.wireguard === undefined
@@ -90,6 +95,16 @@ export class MeshController implements NetworkController {
     await this.#startEchoServer(mesh, node.nodeId);
   }
 
+  /** Throws if this host may be a clone of the node. Then it also leaves the mesh, if it is in it. */
+  async #refuseClone(state: HostState, uplinks: readonly string[]): Promise<void> {
+    const { directory, isCoordinatorConnected } = this.#deps;
+    const machine = { firmwareId: await readFirmwareId(), links: state.links, uplinks };
+    const refusal = await checkMachine(directory, machine, isCoordinatorConnected());
+    if (refusal === undefined) return;
+    await this.#removeWireguard(state);
+    throw new DavitError("conflict", refusal);
+  }
+
   async remove(): Promise<void> {
     const { run, directory, unitDirectory } = this.#deps;
     this.#lastApplied = undefined;
@@ -100,7 +115,7 @@ export class MeshController implements NetworkController {
     const lines = planMeshRemoval(await readMeshState(run));
     if (lines.length > 0) await run(["ip", "-4", "-force", "-batch", "-"], { stdin: `${lines.join("\n")}\n` });
     await run(["nft", "delete", "table", "ip", MESH_TABLE]);
-    await rm(directory, { recursive: true, force: true });
+    for (const path of [directory, this.#deps.wireguardDirectory]) await rm(path, { recursive: true, force: true });
   }
 
   /** Starts the echo server for peers' measurements. A failure is only logged, because the mesh works without it. */
@@ -114,15 +129,16 @@ export class MeshController implements NetworkController {
     }
   }
 
-  async #readUnderlay(mesh: MeshRoutes, state: HostState): Promise<Underlay> {
+  async #readUnderlay(
+    mesh: MeshRoutes,
+    state: HostState,
+  ): Promise<{ readonly underlay: Underlay; readonly uplinks: readonly string[] }> {
     const endpoints = await this.#endpointResolver.resolveAll(mesh.nodes);
     const addresses = [...endpoints.values()].filter((address) => !state.hostAddresses.has(address));
     const filter = await readFile("/proc/sys/net/ipv4/conf/all/rp_filter", "utf8");
-    return {
-      endpoints,
-      linkMtu: await linkMtu(this.#deps.run, addresses, state.mtuOf),
-      reversePathFilter: Number(filter),
-    };
+    const uplinks = await findUplinks(this.#deps.run, addresses);
+    const underlay = { endpoints, linkMtu: linkMtu(uplinks, state.mtuOf), reversePathFilter: Number(filter) };
+    return { underlay, uplinks };
   }
 
   /** Returns true if the interface had to be started. Its setup script may then have changed other state too. */
@@ -131,9 +147,9 @@ export class MeshController implements NetworkController {
     plan: MeshPlan,
     state: MeshState,
   ): Promise<boolean> {
-    const { run, directory, unitDirectory, keyPath } = this.#deps;
+    const { run, directory, wireguardDirectory, unitDirectory, keyPath } = this.#deps;
     const publicKey = ensureMeshKey(keyPath);
-    const config = `${directory}/wireguard.conf`;
+    const config = `${wireguardDirectory}/wireguard.conf`;
     const isNewConfig = await writeIfChanged(
       config,
       renderWireguard(wireguard, (await readFile(keyPath, "utf8")).trim()),
@@ -151,6 +167,8 @@ export class MeshController implements NetworkController {
         timeoutMs: UNIT_TIMEOUT_MS,
       });
     }
+    // Agents up to 0.2.0 wrote these files.
+    for (const name of ["setup", "wireguard.conf"]) await rm(`${directory}/${name}`, { force: true });
     const linkExists = state.mesh !== undefined;
     if (!linkExists) await this.#startLink();
     if (!linkExists || isNewConfig || differsFromPlan(wireguard, publicKey, state.wireguard))
@@ -226,23 +244,5 @@ export class MeshController implements NetworkController {
         cause,
       });
     }
-  }
-}
-
-/** Writes a file atomically. Returns true if its content changed. */
-async function writeIfChanged(path: string, text: string, mode = 0o600): Promise<boolean> {
-  if ((await readIfExists(path)) === text) return false;
-  await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-  await writeFile(`${path}.new`, text, { mode, flush: true });
-  await rename(`${path}.new`, path);
-  return true;
-}
-
-async function readIfExists(path: string): Promise<string | undefined> {
-  try {
-    return await readFile(path, "utf8");
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
-    throw error;
   }
 }

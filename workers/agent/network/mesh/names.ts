@@ -35,3 +35,6 @@ export const MESH_TABLE = "davit_mesh";
 export function tunnelMacAddress(nodeNumber: number): string {
   return `02:64:76:00:00:${nodeNumber.toString(16).padStart(2, "0")}`;
 }
+
+/** A subfolder, so that wg-quick does not take the file for one of its own. */
+export const WIREGUARD_DIR = "/etc/wireguard/davit";

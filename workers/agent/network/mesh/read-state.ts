@@ -34,6 +34,7 @@ export type MeshState = {
 export type HostState = MeshState & {
   /** The IPv4 addresses of all interfaces other than the mesh's. */
   readonly hostAddresses: ReadonlySet<string>;
+  readonly links: ReturnType<typeof parseLinks>;
   readonly mtuOf: (link: string) => number | undefined;
 };
 
@@ -156,6 +157,7 @@ export async function readMeshState(run: HostCommand): Promise<HostState> {
     rules: parseRules(rules),
     neighbours: parseNeighbours(neighbours.exitCode === 0 ? neighbours.stdout : ""),
     forwarding: parseForwarding(forwarding.exitCode === 0 ? forwarding.stdout : ""),
+    links,
     mtuOf: (link) => links.get(link)?.mtu,
     hostAddresses: new Set(
       [...links.entries()].flatMap(([link, { addresses }]) =>

@@ -1,9 +1,15 @@
 #!/bin/sh
 # Configures a newly created mesh interface as the davit agent last had it. The mesh's systemd unit runs this at boot
 # and after a crash of wireguard-go. Errors about entries that already exist are ignored.
-# "$1": the interface. "$2": its WireGuard configuration. "$3": the folder with the agent's commands for ip and bridge.
+# "$1": the interface. "$2": its WireGuard configuration. "$3": the folder with the agent's other mesh files.
 
 export PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
+
+# On another machine this disk may be a clone, which must not use the node's key. The agent decides (machine-record.ts).
+if [ -s "$3/machine-ids" ]; then
+  grep -qsxFf "$3/machine-ids" /sys/class/dmi/id/product_uuid /sys/class/net/*/address || exit 0
+fi
+
 polls=0
 until wg show "$1" >/dev/null 2>&1 || [ "$polls" -ge 100 ]; do
   sleep 0.05

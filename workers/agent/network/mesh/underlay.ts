@@ -66,20 +66,18 @@ export class EndpointResolver {
   }
 }
 
-/**
- * Returns the smallest MTU of the interfaces that route to these addresses. Without addresses, it uses the default
- * route.
- */
-export async function linkMtu(
-  run: HostCommand,
-  addresses: readonly string[],
-  mtuOf: (link: string) => number | undefined,
-): Promise<number> {
+/** Returns the interfaces that route to these addresses. Without addresses, it uses the default route. */
+export async function findUplinks(run: HostCommand, addresses: readonly string[]): Promise<readonly string[]> {
   const targets = addresses.length === 0 ? ["192.0.2.1"] : addresses;
   const links = await Promise.all(
     targets.map(async (address) => parseRouteDevice(await run(["ip", "-j", "route", "get", address]))),
   );
-  const mtus = links.map((link) => (link === undefined ? undefined : mtuOf(link))).filter((mtu) => mtu !== undefined);
+  return [...new Set(links.filter((link) => link !== undefined))];
+}
+
+/** Returns the smallest MTU of these interfaces. */
+export function linkMtu(links: readonly string[], mtuOf: (link: string) => number | undefined): number {
+  const mtus = links.map((link) => mtuOf(link)).filter((mtu) => mtu !== undefined);
   return mtus.length === 0 ? DEFAULT_MTU : Math.min(...mtus);
 }
 

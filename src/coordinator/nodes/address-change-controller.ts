@@ -1,0 +1,71 @@
+// Finds the new address of a lost node. WireGuard follows a peer that sends from another address, so the other nodes
+// know it. The controller asks them, checks that the node's SSH server answers there, and suggests the command. It does
+// not change the address itself, because the new one may be temporary.
+
+import { isIPv4 } from "node:net";
+import type { NodeId } from "../../core/model/ids.ts";
+import type { Node } from "../../core/model/records.ts";
+import type { HostCommands } from "../../ports/host-shell.ts";
+import { formatAddress } from "../../ssh/target.ts";
+import { Controller, type ControllerContext } from "../controllers/controller.ts";
+import type { AccessLinks } from "./node-access.ts";
+
+/** Peers learn a new address with the node's next packet, which comes within WireGuard's keep-alive of 25 s. */
+const CHECK_INTERVAL_MS = 5_000;
+const QUERY_TIMEOUT_MS = 5_000;
+
+type Hosts = { readonly shell: (node: Node) => HostCommands; readonly links: Pick<AccessLinks, "readHostKeys"> };
+
+export class AddressChangeController extends Controller {
+  readonly #hosts: Hosts;
+  #newHosts: ReadonlyMap<NodeId, string> = new Map();
+  #runs = 0;
+
+  constructor(context: ControllerContext, hosts: Hosts) {
+    super(context, { name: "address changes", firstRunAfterMs: CHECK_INTERVAL_MS });
+    this.#hosts = hosts;
+  }
+
+  /** Returns the node's new address and the command that sets it, or undefined if none is known. */
+  adviceFor({ id, name, address }: Node): string | undefined {
+    const host = this.#newHosts.get(id);
+    if (host === undefined || host === address.host) return undefined;
+    return `${name} now sends from ${host}: davit node update ${name} --address ${formatAddress({ ...address, host })}`;
+  }
+
+  protected async reconcile(): Promise<number> {
+    const { state, presence } = this.context.worldOf(this.context.queue.state);
+    const nodes = [...state.node.values()];
+    const lostNodes = nodes.filter(({ id }) => presence.get(id) === "lost" || presence.get(id) === "silent");
+    const readyNodes = nodes.filter(({ id }) => presence.get(id) === "ready");
+    // Each run asks another node, in case one of them cannot see the lost node.
+    const peer = lostNodes.length === 0 ? undefined : readyNodes[this.#runs++ % readyNodes.length];
+    const endpoints = peer === undefined ? new Map<string, string>() : await this.#readEndpoints(peer);
+    const newHosts = new Map<NodeId, string>();
+    for (const node of lostNodes) {
+      const seenHost = endpoints.get(state.nodeStatus.get(node.id)?.meshKey ?? "");
+      const isKnown = [undefined, node.address.host, node.meshEndpoint?.host].includes(seenHost);
+      const host = isKnown ? this.#newHosts.get(node.id) : seenHost;
+      if (host !== undefined && (await this.#answersAt(node, host))) newHosts.set(node.id, host);
+    }
+    this.#newHosts = newHosts;
+    return CHECK_INTERVAL_MS;
+  }
+
+  /** Returns the address that each WireGuard key last sent from. Empty if the node cannot tell, as without encryption. */
+  async #readEndpoints(peer: Node): Promise<ReadonlyMap<string, string>> {
+    const result = await this.#hosts
+      .shell(peer)
+      .exec(["wg", "show", "davit-wg", "endpoints"], { root: true, timeoutMs: QUERY_TIMEOUT_MS })
+      .catch(() => undefined);
+    const pairs = (result?.stdout ?? "").split("\n").map((line) => line.split(/[\t:]/));
+    return new Map(pairs.flatMap(([key = "", host = ""]) => (isIPv4(host) ? [[key, host] as const] : [])));
+  }
+
+  #answersAt(node: Node, host: string): Promise<boolean> {
+    return this.#hosts.links.readHostKeys({ ...node, address: { ...node.address, host } }).then(
+      () => true,
+      () => false,
+    );
+  }
+}

@@ -1,0 +1,66 @@
+// Changes how the coordinator reaches a node: accepts a new host key, and removes the cluster's key from jump hosts that
+// no node needs any more.
+
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import type { Node } from "../../core/model/records.ts";
+import type { State } from "../../core/model/world.ts";
+import { fingerprintOf } from "../../ssh/host-keys.ts";
+import type { NodeLinks } from "../../ssh/node-links.ts";
+import { formatTarget } from "../../ssh/target.ts";
+
+export type AccessLinks = Pick<NodeLinks, "readHostKeys" | "runOnJumpHost">;
+
+/** Returns the node's host keys as they are now. Rejects unless one of them has the fingerprint. */
+export async function verifyHostKey(
+  links: AccessLinks,
+  node: Node,
+  fingerprint: string,
+): Promise<Pick<Node, "hostKey" | "jump">> {
+  const keys = await links.readHostKeys(node, fingerprint);
+  if ([keys, ...keys.jump].some(({ hostKey }) => fingerprintOf(hostKey) === fingerprint)) return keys;
+  throw new DavitError(
+    "conflict",
+    `cannot update ${node.name}: it presents the host key ${fingerprintOf(keys.hostKey)}, not ${fingerprint}`,
+    { hint: "davit already accepts that key, so there is nothing to change" },
+  );
+}
+
+/**
+ * Removes the cluster's key from those jump hosts of a removed node that no other node uses. `state` is the state after
+ * the removal. Returns one message for each such jump host.
+ */
+export async function releaseJumpHosts(
+  links: AccessLinks,
+  state: Pick<State, "node" | "removedNode">,
+  node: Pick<Node, "name" | "jump">,
+  isJoinRunning: boolean,
+): Promise<readonly string[]> {
+  const usedHops = [...state.node.values()].flatMap(({ jump }) => jump);
+  const pendingCleanups = [...state.removedNode.values()].filter(({ cleanup }) => cleanup !== undefined);
+  const messages: string[] = [];
+  // The last jump host comes first, because it is reached through the others.
+  for (const [index, hop] of [...node.jump.entries()].toReversed()) {
+    const isSameLogin = ({ user, hostKey }: typeof hop): boolean => user === hop.user && hostKey === hop.hostKey;
+    if (usedHops.some(isSameLogin)) continue;
+    const uncleaned = pendingCleanups.find(({ jump }) => jump.some(isSameLogin));
+    let obstacle = isJoinRunning ? "a host that is being added may need it" : undefined;
+    if (uncleaned !== undefined) obstacle = `davit needs it to clean the host of ${uncleaned.name}`;
+    obstacle ??= await removeKey(links, node.jump.slice(0, index + 1));
+    messages.push(
+      obstacle === undefined
+        ? `removed the cluster's key from the jump host ${formatTarget(hop)}`
+        : `the cluster's key stays on the jump host ${formatTarget(hop)}: ${obstacle}. To remove it, delete the line that ends with "davit" from ~/.ssh/authorized_keys there`,
+    );
+  }
+  return messages;
+}
+
+/** Returns the reason if the key could not be removed. */
+async function removeKey(links: AccessLinks, jump: Node["jump"]): Promise<string | undefined> {
+  try {
+    const { exitCode } = await links.runOnJumpHost(jump);
+    return exitCode === 0 ? undefined : "the key is not allowed to remove itself";
+  } catch (error) {
+    return reasonOf(error);
+  }
+}

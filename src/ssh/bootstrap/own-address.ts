@@ -1,0 +1,34 @@
+// Join step: chooses the address that is stored for a host that the user named as localhost. Other nodes, and a
+// coordinator that is restored on another machine, would reach themselves at a loopback address.
+
+import type { HostFacts } from "./facts.ts";
+import { DAVIT_INTERFACES } from "./leftovers.ts";
+import type { StepOutcome } from "./steps.ts";
+
+/** `host` is for SSH. `meshHost` is set if other nodes need a different address. */
+export type ChosenAddress = { readonly host: string; readonly meshHost?: string };
+
+/** `answersAt` returns whether the same SSH server answers at an address. */
+export async function chooseOwnAddress(
+  loopbackHost: string,
+  facts: HostFacts,
+  answersAt: (host: string) => Promise<boolean>,
+): Promise<StepOutcome<ChosenAddress>> {
+  const address = facts.ownAddress || firstExternalAddress(facts);
+  if (address === undefined) {
+    const message =
+      "the host has no address that other nodes can reach; set one later with davit node update --address";
+    return { value: { host: loopbackHost }, message };
+  }
+  if (await answersAt(address))
+    return { value: { host: address }, message: `davit uses the host's own address ${address} for ${loopbackHost}` };
+  return {
+    value: { host: loopbackHost, meshHost: address },
+    message: `other nodes reach the host at ${address}. SSH does not answer there, so the coordinator uses ${loopbackHost}`,
+  };
+}
+
+function firstExternalAddress({ networks }: HostFacts): string | undefined {
+  const isExternal = (link: string): boolean => !DAVIT_INTERFACES.has(link) && !/^(lo$|docker|br-|virbr)/.test(link);
+  return networks.find(({ link }) => isExternal(link))?.cidr.split("/")[0];
+}

@@ -1,0 +1,119 @@
+// Tests new host keys, new addresses and the key on jump hosts, against SSH servers on loopback.
+
+import { spawnSync } from "node:child_process";
+import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, expect, test } from "vitest";
+import { AddressChangeController } from "../../../src/coordinator/nodes/address-change-controller.ts";
+import { releaseJumpHosts, verifyHostKey } from "../../../src/coordinator/nodes/node-access.ts";
+import { DavitError } from "../../../src/core/model/errors.ts";
+import { asId } from "../../../src/core/model/ids.ts";
+import type { Node, NodeStatus } from "../../../src/core/model/records.ts";
+import { emptyState, type World } from "../../../src/core/model/world.ts";
+import { jumpKeyLine } from "../../../src/ssh/bootstrap/hops.ts";
+import { HandshakeLimits } from "../../../src/ssh/handshake-limits.ts";
+import { fingerprintOf } from "../../../src/ssh/host-keys.ts";
+import { NodeLinks } from "../../../src/ssh/node-links.ts";
+import { controllerContext } from "../../fakes/controller-context.ts";
+import { FakeClock } from "../../fakes/fake-clock.ts";
+import { closeFakeHosts, type FakeHost, makeKey, startFakeHost } from "../../ssh/fake-host.ts";
+
+const clusterKey = makeKey();
+const links = new NodeLinks({ privateKey: clusterKey.privateKey, handshakeLimits: new HandshakeLimits() });
+const OLD_KEY = makeKey().publicKey;
+
+afterEach(closeFakeHosts);
+
+const startHost = (): Promise<FakeHost> => startFakeHost({ authorized: [clusterKey.publicKey] });
+const hopOf = ({ target, hostKey }: FakeHost): Node["jump"][number] => ({ ...target, hostKey });
+
+function nodeAt(name: string, host: string, port = 22, fields: Partial<Node> = {}): Node {
+  return { id: asId(name), name, address: { host, port }, hostKey: OLD_KEY, jump: [], ...fields } as Node;
+}
+
+test("the error for a changed host key has the command that accepts it, and only that fingerprint is accepted", async () => {
+  const host = await startHost();
+  const node = nodeAt("n2", host.target.host, host.target.port);
+  const fingerprint = fingerprintOf(host.hostKey);
+  await expect(links.control(node)).rejects.toThrow(`davit node update n2 --host-key ${fingerprint}`);
+  await expect(verifyHostKey(links, node, fingerprintOf(makeKey().publicKey))).rejects.toThrow("host key changed");
+  expect(fingerprintOf((await verifyHostKey(links, node, fingerprint)).hostKey)).toBe(fingerprint);
+});
+
+test("the new key of a jump host is accepted by its fingerprint too", async () => {
+  const [host, bastion] = [await startHost(), await startHost()];
+  const jump = [{ ...bastion.target, hostKey: OLD_KEY }];
+  const node = nodeAt("n2", host.target.host, host.target.port, { hostKey: host.hostKey, jump });
+  const keys = await verifyHostKey(links, node, fingerprintOf(bastion.hostKey));
+  expect(keys.jump.map(({ hostKey }) => fingerprintOf(hostKey))).toEqual([fingerprintOf(bastion.hostKey)]);
+  await expect(verifyHostKey(links, { ...node, ...keys }, fingerprintOf(OLD_KEY))).rejects.toThrow(
+    "it presents the host key",
+  );
+});
+
+test("the key is removed from a jump host with the last node behind it, and the user is told if that fails", async () => {
+  const bastion = await startHost();
+  const [first, second] = ["n1", "n2"].map((name) => nodeAt(name, name, 22, { jump: [hopOf(bastion)] })) as [
+    Node,
+    Node,
+  ];
+  const state = emptyState();
+  state.node.set(second.id, second);
+  expect([await releaseJumpHosts(links, state, first, false), bastion.commands]).toEqual([[], []]);
+  state.node.clear();
+  expect((await releaseJumpHosts(links, state, second, true))[0]).toContain("a host that is being added may need it");
+  expect((await releaseJumpHosts(links, state, second, false))[0]).toContain(
+    "removed the cluster's key from the jump host",
+  );
+  expect(bastion.commands).toHaveLength(1);
+  await bastion.close();
+  expect((await releaseJumpHosts(links, state, second, false))[0]).toContain(
+    "the cluster's key stays on the jump host",
+  );
+});
+
+test("the forced command on a jump host deletes the cluster's line and no other", () => {
+  const home = mkdtempSync(join(tmpdir(), "davit-jump-"));
+  const line = jumpKeyLine(clusterKey.publicKey);
+  const others = `${OLD_KEY} admin\n${jumpKeyLine(makeKey().publicKey)}\n`;
+  mkdirSync(join(home, ".ssh"));
+  writeFileSync(join(home, ".ssh/authorized_keys"), `${line}\n${others}`);
+  expect(spawnSync("sh", ["-c", /command="([^"]*)"/.exec(line)?.[1] ?? ""], { cwd: home }).status).toBe(0);
+  expect(readFileSync(join(home, ".ssh/authorized_keys"), "utf8")).toBe(others);
+});
+
+test.each([
+  [
+    "suggested if its SSH server answers there",
+    "192.0.2.22",
+    "n2 now sends from 192.0.2.22: davit node update n2 --address 192.0.2.22:2222",
+  ],
+  ["not suggested if it belongs to a router", "203.0.113.1", undefined],
+])("the address that a lost node now sends from is %s", async (_, source, expected) => {
+  const clock = new FakeClock();
+  const [ready, lost] = [nodeAt("n1", "192.0.2.1"), nodeAt("n2", "192.0.2.2", 2222)];
+  const state = emptyState();
+  for (const node of [ready, lost]) state.node.set(node.id, node);
+  state.nodeStatus.set(lost.id, { meshKey: "key2=" } as NodeStatus);
+  const presence = new Map([
+    [ready.id, "ready"],
+    [lost.id, "lost"],
+  ]);
+  const context = { ...controllerContext(clock), worldOf: () => ({ state, presence }) as unknown as World };
+  const controller = new AddressChangeController(context, {
+    shell: ({ name }) => ({
+      target: name,
+      exec: async () => ({ exitCode: 0, stdout: `key2=\t${source}:51820\n`, stderr: "" }),
+    }),
+    links: {
+      readHostKeys: async (node) => {
+        if (node.address.host !== "192.0.2.22") throw new DavitError("ssh_failed", "no answer");
+        return node;
+      },
+    },
+  });
+  controller.start();
+  await clock.advance(6_000);
+  expect(controller.adviceFor(lost)).toBe(expected);
+});

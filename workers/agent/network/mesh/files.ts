@@ -1,0 +1,22 @@
+// Reads and writes the small text files of the mesh.
+
+import { mkdir, readFile, rename, writeFile } from "node:fs/promises";
+import { dirname } from "node:path";
+
+/** Writes a file atomically. Returns true if its content changed. */
+export async function writeIfChanged(path: string, text: string, mode = 0o600): Promise<boolean> {
+  if ((await readIfExists(path)) === text) return false;
+  await mkdir(dirname(path), { recursive: true, mode: 0o700 });
+  await writeFile(`${path}.new`, text, { mode, flush: true });
+  await rename(`${path}.new`, path);
+  return true;
+}
+
+export async function readIfExists(path: string): Promise<string | undefined> {
+  try {
+    return await readFile(path, "utf8");
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
+    throw error;
+  }
+}

@@ -1,0 +1,71 @@
+// Keeps a copy of a node's disk out of the mesh. The copy has the node's WireGuard key, so peers would send it the
+// node's traffic. While the coordinator is connected, the agent records the machine's IDs and addresses. Later, a host
+// that has none of them stays out of the mesh until the coordinator connects to it. A node that only got a new address
+// keeps its IDs, and one that only got new hardware keeps its address.
+
+import { readFile } from "node:fs/promises";
+import { readIfExists, writeIfChanged } from "./files.ts";
+
+export type HostLink = { readonly address: string; readonly addresses: readonly string[] };
+
+export type Machine = {
+  /** The UUID in the firmware, which a hypervisor renews for each copy of a virtual machine. */
+  readonly firmwareId: string | undefined;
+  /** All network interfaces by name, each with its MAC address and its IPv4 addresses in CIDR notation. */
+  readonly links: ReadonlyMap<string, HostLink>;
+  /** The interfaces that lead to other nodes. Others, such as Docker's bridges, look the same on a copy. */
+  readonly uplinks: readonly string[];
+};
+
+/** UUIDs that manufacturers leave on all of their boards. */
+const PLACEHOLDER_ID =
+  /^(03000200-0400-0500-0006-000700080009|00020003-0004-0005-0006-000700080009|12345678-.*|[0f-]*)$/i;
+const NO_MAC_ADDRESS = /^[0:.]*$/;
+
+/** Returns undefined without a usable UUID, and in a container, which shows the UUID of its host. */
+export async function readFirmwareId(): Promise<string | undefined> {
+  if ((await readIfExists("/run/systemd/container")) !== undefined) return undefined;
+  const id = (await readFile("/sys/class/dmi/id/product_uuid", "utf8").catch(() => "")).trim();
+  return PLACEHOLDER_ID.test(id) ? undefined : id;
+}
+
+/** Returns the reason if the host must stay out of the mesh. Keeps the record in `directory` up to date. */
+export async function checkMachine(
+  directory: string,
+  machine: Machine,
+  isCoordinatorConnected: boolean,
+): Promise<string | undefined> {
+  // restore-mesh.sh reads the IDs too.
+  const [idsFile, addressesFile] = [`${directory}/machine-ids`, `${directory}/machine-addresses`];
+  const recordedIds = await readLines(idsFile);
+  if (isCoordinatorConnected || recordedIds.length === 0) {
+    const uplinks = machine.uplinks.flatMap((name) => machine.links.get(name) ?? []);
+    if (uplinks.length === 0) return undefined;
+    await writeLines(addressesFile, addressesOf(uplinks));
+    await writeLines(idsFile, machine.firmwareId === undefined ? macAddressesOf(uplinks) : [machine.firmwareId]);
+    return undefined;
+  }
+  const links = [...machine.links.values()];
+  const current = new Set([machine.firmwareId, ...macAddressesOf(links), ...addressesOf(links)]);
+  if ([...recordedIds, ...(await readLines(addressesFile))].some((value) => current.has(value))) return undefined;
+  return (
+    "this disk now runs on another machine with another address, so the host stays out of the mesh. " +
+    "If it replaces the node, run davit node update NODE --address ADDRESS. If it is a clone, run davit node add"
+  );
+}
+
+function macAddressesOf(links: readonly HostLink[]): readonly string[] {
+  return links.map(({ address }) => address).filter((address) => !NO_MAC_ADDRESS.test(address));
+}
+
+function addressesOf(links: readonly HostLink[]): readonly string[] {
+  return links.flatMap(({ addresses }) => addresses.map((cidr) => cidr.split("/")[0] ?? ""));
+}
+
+async function readLines(path: string): Promise<readonly string[]> {
+  return ((await readIfExists(path)) ?? "").split("\n").filter((line) => line !== "");
+}
+
+async function writeLines(path: string, lines: readonly string[]): Promise<void> {
+  await writeIfChanged(path, lines.map((line) => `${line}\n`).join(""));
+}
