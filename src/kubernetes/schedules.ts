@@ -31,8 +31,15 @@ export function scheduleOf({ spec, note }: ServiceContext): Fields | undefined {
   const fields = cron.trim().split(/\s+/);
   if (fields.length > CRON_FIELD_COUNT)
     note("x-davit.schedule", `'${cron}': Kubernetes has no seconds: it runs at the full minute`, "remove them");
-  const expression = fields.slice(-CRON_FIELD_COUNT).join(" ");
+  const expression = [...fields.slice(-CRON_FIELD_COUNT, -1), normalizeWeekdays(fields.at(-1) ?? "")].join(" ");
   const isSupported = fields.length >= CRON_FIELD_COUNT && !UNSUPPORTED_SYNTAX.test(expression);
+  const timeZone = ianaTimeZone(timezone);
+  if (timeZone === undefined)
+    note(
+      "x-davit.schedule",
+      `Kubernetes has no time zone '${timezone}': the CronJob is suspended`,
+      "write a name such as Asia/Kolkata",
+    );
   if (!isSupported)
     note(
       "x-davit.schedule",
@@ -41,11 +48,35 @@ export function scheduleOf({ spec, note }: ServiceContext): Fields | undefined {
     );
   return {
     schedule: isSupported ? expression : PLACEHOLDER_SCHEDULE,
-    timeZone: timezone,
-    suspend: isSupported ? undefined : true,
+    timeZone,
+    suspend: isSupported && timeZone !== undefined ? undefined : true,
     concurrencyPolicy: CONCURRENCY[job.overlap],
     startingDeadlineSeconds: Math.max(CHECK_INTERVAL_S, toSeconds(job.startingDeadlineMs)),
     successfulJobsHistoryLimit: job.keptRuns,
     failedJobsHistoryLimit: job.keptRuns,
   };
+}
+
+const WEEKDAYS = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
+
+/** Kubernetes knows Sunday only as 0, so it refuses `7` and ranges that end on Sunday. Those become lists of days. */
+function normalizeWeekdays(field: string): string {
+  const parts = field.split(",").flatMap((part) => {
+    const match = /^(?:(\d|[a-z]{3})-)?(7|sun)(?:\/(\d+))?$/i.exec(part);
+    if (match === null || /^sun(\/|$)/i.test(part)) return [part];
+    const [, from = "7", , step = "1"] = match;
+    const first = /\d/.test(from) ? Number(from) : WEEKDAYS.indexOf(from.toUpperCase());
+    const days = [0, 1, 2, 3, 4, 5, 6, 7].filter((day) => day >= first && (day - first) % Number(step) === 0);
+    return days.map((day) => String(day % 7));
+  });
+  return [...new Set(parts)].join(",");
+}
+
+/** Kubernetes accepts only names from the IANA database, in their exact case. Returns undefined if there is none. */
+function ianaTimeZone(timezone: string): string | undefined {
+  const name = new Intl.DateTimeFormat("en-US", { timeZone: timezone }).resolvedOptions().timeZone;
+  const offset = /^([+-])(\d\d):(\d\d)$/.exec(name);
+  if (offset === null) return name;
+  // The database has only whole hours, and its signs are reversed.
+  return offset[3] === "00" ? `Etc/GMT${offset[1] === "+" ? "-" : "+"}${Number(offset[2])}` : undefined;
 }

@@ -7,6 +7,7 @@ import { parseLibraryPaths } from "../../workers/agent/engine/function-engine.ts
 import type { Handlers } from "../../workers/agent/function/bundle.ts";
 import { BackgroundTasks, createHandler } from "../../workers/agent/function/handler.ts";
 import { parseCallers, findKillReason } from "../../workers/agent/function/kill-reason.ts";
+import { clientAddressOf, withClientUrl } from "../../workers/agent/function/client-request.ts";
 
 function serving(fetch: NonNullable<Handlers["fetch"]>) {
   const lines: string[] = [];
@@ -50,6 +51,32 @@ test("a function handler that never responds causes a 504 response at the timeou
 test("a function behind the ingress sees the URL that the client used", async () => {
   const answer = await serving(({ url }) => new Response(url)).call({ "x-forwarded-proto": "https" });
   expect(await answer?.text()).toBe("https://a.test/pay?card=1");
+});
+
+test("copies of a function's request keep the URL that the client used, and its body", async () => {
+  const headers = { "x-forwarded-proto": "https" };
+  const request = withClientUrl(new Request("http://a.test/pay", { method: "POST", body: "card", headers }));
+  const clone = request.clone();
+  expect([clone.url, await clone.text()]).toEqual(["https://a.test/pay", "card"]);
+  expect(new Request(request).url).toBe("https://a.test/pay");
+});
+
+test("a function may call passThroughOnException, as code for Cloudflare Workers does", async () => {
+  const answer = await serving((_request, _env, context) => {
+    context.passThroughOnException();
+    return new Response("");
+  }).call();
+  expect(answer?.status).toBe(200);
+});
+
+test.each([
+  ["the ingress of its own node", "10.210.3.1", "203.0.113.9"],
+  ["the ingress of another node", "10.210.0.2", "203.0.113.9"],
+  ["another container", "10.210.3.7", "10.210.3.7"],
+  ["a client of a published port", "198.51.100.1", "198.51.100.1"],
+])("a function's requestIP believes X-Forwarded-For only from a node: a request from %s", (_, address, expected) => {
+  const request = new Request("http://a.test/", { headers: { "x-forwarded-for": "203.0.113.9" } });
+  expect(clientAddressOf(request, { address, family: "IPv4", port: 4_000 }, "10.210.0.0/16")?.address).toBe(expected);
 });
 
 test("a promise passed to waitUntil does not delay the function's response, and its failure is logged", async () => {

@@ -106,6 +106,28 @@ describe("schedules", () => {
     });
   });
 
+  test.each([
+    ["7", "0"],
+    ["MON-SUN", "1,2,3,4,5,6,0"],
+    ["1,5-7", "1,5,6,0"],
+    ["0-7", "0,1,2,3,4,5,6"],
+    ["1-7/2", "1,3,5,0"],
+    ["SUN", "SUN"],
+    ["SUN-TUE", "SUN-TUE"],
+  ])("the weekdays %s are exported as %s, because Kubernetes knows Sunday only as 0", (weekdays, expected) => {
+    const { manifests } = scheduled(`0 3 * * ${weekdays}`);
+    expect(findManifest(manifests, "CronJob backup")["spec"]).toMatchObject({ schedule: `0 3 * * ${expected}` });
+  });
+
+  test.each([
+    ["europe/berlin", { timeZone: "Europe/Berlin" }],
+    ["+02:00", { timeZone: "Etc/GMT-2" }],
+    ["+05:30", { suspend: true }],
+  ])("the time zone %s is exported under its IANA name, or else the CronJob is suspended", (timezone, expected) => {
+    const { manifests } = scheduled("", { schedule: { cron: "0 3 * * *", timezone } });
+    expect(findManifest(manifests, "CronJob backup")["spec"]).toMatchObject(expected);
+  });
+
   test("an exported CronJob omits the schedule's seconds, and is suspended if Kubernetes cannot parse the schedule; the export notes both", () => {
     const late = scheduled("15 0 3 * * *");
     expect(findManifest(late.manifests, "CronJob backup")["spec"]).toMatchObject({ schedule: "0 3 * * *" });

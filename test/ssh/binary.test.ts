@@ -85,3 +85,12 @@ test.each([
   await expect(uploadBinary(host.shell, path, broken)).rejects.toThrow(reason);
   expect([read("davit"), names()]).toEqual([OLD, ["davit"]]);
 });
+
+test("when the uploaded binary dies of an illegal instruction, the hint is about the processor", async () => {
+  const text = "#!/bin/sh\nkill -ILL $$\n";
+  const { host, path } = hostWithOld();
+  const dying = { gz: gzipSync(text), sha256: createHash("sha256").update(text).digest("hex") };
+  await expect(uploadBinary(host.shell, path, dying)).rejects.toMatchObject({
+    hint: expect.stringContaining("SSE4.2"),
+  });
+});

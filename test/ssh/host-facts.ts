@@ -13,17 +13,18 @@ export const context: PreflightContext = {
   host: "192.0.2.11",
   sshAddress: "192.0.2.11",
   members: new Map([["n".repeat(25), "web-1"]]),
-  wallMs: NOW_MS,
+  wallMs: NOW_MS + 500,
   wallErrorMs: 50,
 };
 
 /** The output of the preflight script on a healthy, minimal Debian 12 host. */
 const DEBIAN_12: Readonly<Record<string, string>> = {
-  time: String(NOW_MS),
+  time: String(NOW_MS / 1_000),
   uid: "0",
   hostname: "web-1",
   os: 'PRETTY_NAME="Debian GNU/Linux 12 (bookworm)"\nVERSION_ID="12"\nID=debian',
   machine: "x86_64",
+  "cpu-flags": "flags\t\t: fpu sse2 sse4_1 sse4_2",
   kernel: "6.1.0-18-amd64",
   init: "systemd\nsystemd-is-running",
   features:

@@ -58,7 +58,7 @@ describe("preflight checks", () => {
         cgroups: "cpuset cpu pids",
         disk: "/var/lib 1000\n/usr 1000\n/etc 20000000\n/run 400000",
         memory: "MemTotal: 100000",
-        time: String(NOW_MS + 3_600_000),
+        time: String(NOW_MS / 1_000 + 3_600),
         addresses: "lo 127.0.0.1/8\neth0 10.210.3.4/24",
         sshd: "allowusers admin ops\nauthorizedkeysfile none\npubkeyauthentication no\nallowgroups wheel",
       }),
@@ -88,11 +88,13 @@ describe("preflight checks", () => {
   });
 
   test("preflight reports a clock offset unless it is within the measurement error", () => {
-    expect(checkPreflight(factsOf({ time: String(NOW_MS + 3_600_000) }), context)[0]?.message).toBe(
+    expect(checkPreflight(factsOf({ time: String(NOW_MS / 1_000 + 3_600) }), context)[0]?.message).toBe(
       "its clock is 3600 s ahead of the coordinator's",
     );
-    expect(checkPreflight(factsOf({ time: String(NOW_MS - 9_000) }), { ...context, wallErrorMs: 8_000 })).toEqual([]);
-    expect(checkPreflight(factsOf({ time: String(NOW_MS - 9_000) }), context)).toMatchObject([
+    expect(checkPreflight(factsOf({ time: String(NOW_MS / 1_000 - 9) }), { ...context, wallErrorMs: 8_000 })).toEqual(
+      [],
+    );
+    expect(checkPreflight(factsOf({ time: String(NOW_MS / 1_000 - 9) }), context)).toMatchObject([
       { isBlocking: false, where: "clock" },
     ]);
   });

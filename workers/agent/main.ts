@@ -64,6 +64,7 @@ import { createVolumeDisk } from "./volumes/store/volume-disk.ts";
 import { VolumeStore } from "./volumes/store/volume-store.ts";
 import { IssuerKeys } from "./session/issuer.ts";
 import { WIREGUARD_DIR } from "./network/mesh/names.ts";
+import { addressPoolOf } from "./network/network-view.ts";
 
 /** Time between notifications to systemd's watchdog: a third of the unit's WatchdogSec=30. */
 const WATCHDOG_INTERVAL_MS = 10_000;
@@ -161,7 +162,9 @@ async function createComponents(paths: AgentPaths, config: NodeConfig, store: Vo
   const log = createLog("agent");
   const disk = createAgentDisk(paths.stateDir, paths.runtimeDir);
   await claimState(disk, config, log);
-  const engine = new FunctionEngine(paths.engineSocket, process.execPath, runOnHost);
+  const engine = new FunctionEngine(paths.engineSocket, process.execPath, runOnHost, (): string | undefined =>
+    addressPoolOf(core.routes.sections),
+  );
   const issuerKeys = await IssuerKeys.load(disk, config.issuerKeys);
   const { nodeId, clusterId } = config;
   const bootId = readBootId();

@@ -2,15 +2,14 @@
 // a program on this machine: a password manager, age or SOPS. The values are sent only to the coordinator.
 
 import { spawn } from "node:child_process";
-import { existsSync } from "node:fs";
-import { join } from "node:path";
 import type { SecretSource } from "../../compose/spec/secrets.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { secretValueProblem } from "../../core/model/secret.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 import type { CliContext } from "../context.ts";
+import { decryptCommand } from "./decrypt.ts";
 
-type Program = { readonly argv: readonly string[]; readonly directory: string };
+type Program = { readonly argv: readonly string[]; readonly directory: string; readonly stdin?: string };
 
 /**
  * Reads the secrets in order, because each program may prompt for a passphrase. Throws `invalid_input` if a program
@@ -39,19 +38,11 @@ async function readSecretValue(context: CliContext, source: SecretSource): Promi
     case "command":
       return trimTrailingNewlines(await runProgram(context, source, from));
     case "encrypted":
-      return await runProgram(context, source, { argv: decryptCommand(context, from), directory: context.cwd });
+      return await runProgram(context, source, {
+        ...decryptCommand(from.by, from.file, context.env),
+        directory: context.cwd,
+      });
   }
-}
-
-/**
- * Returns the command that decrypts a file with SOPS or age. The age tool has no default key location, so the SOPS key
- * file is used. If that file does not exist, age prompts for a passphrase.
- */
-function decryptCommand({ env }: CliContext, { by: tool, file }: Extract<SecretSource["from"], { kind: "encrypted" }>) {
-  if (tool === "sops") return ["sops", "--decrypt", file];
-  const configDir = env["XDG_CONFIG_HOME"] ?? join(env["HOME"] ?? "/", ".config");
-  const keyFile = env["SOPS_AGE_KEY_FILE"] ?? join(configDir, "sops", "age", "keys.txt");
-  return ["age", "--decrypt", ...(existsSync(keyFile) ? ["--identity", keyFile] : []), file];
 }
 
 /**
@@ -64,14 +55,20 @@ function trimTrailingNewlines(bytes: Uint8Array): Uint8Array {
 }
 
 /** Runs a program and returns its standard output. Its standard error goes to the terminal unchanged. */
-function runProgram(context: CliContext, source: SecretSource, { argv, directory }: Program): Promise<Uint8Array> {
+function runProgram(
+  context: CliContext,
+  source: SecretSource,
+  { argv, directory, stdin }: Program,
+): Promise<Uint8Array> {
   const [program = "", ...args] = argv;
   return new Promise((resolve, reject) => {
     const child = spawn(program, args, {
       cwd: directory,
       env: Object.fromEntries(Object.entries(context.env)),
-      stdio: ["inherit", "pipe", 2],
+      stdio: [stdin === undefined ? "inherit" : "pipe", "pipe", 2],
     });
+    // The write fails if the program exits early. Its exit code reports that failure.
+    child.stdin?.on("error", () => undefined).end(stdin);
     const chunks: Buffer[] = [];
     child.stdout?.on("data", (chunk: Buffer) => void chunks.push(chunk));
     child.on("error", (error) => {

@@ -32,6 +32,8 @@ export const RUNTIME_VARIABLES = {
   /** Set for a job's task: the runtime calls `scheduled` with this time, then exits. */
   dueAtMs: "DAVIT_FUNCTION_DUE_AT_MS",
   cron: "DAVIT_FUNCTION_CRON",
+  /** Set by the agent. The runtime uses it to recognise requests from the ingress. */
+  addressPool: "DAVIT_FUNCTION_ADDRESS_POOL",
   /** Set by `davit function dev`: the port to listen on, on the loopback address. */
   localPort: "DAVIT_FUNCTION_LOCAL_PORT",
 } as const;

@@ -57,6 +57,9 @@ export async function packBinary(path: string): Promise<Binary> {
 /** Timeout for an upload. It allows for about 60 MB over a slow connection. */
 const UPLOAD_TIMEOUT_MS = 15 * 60_000;
 
+/** The exit code of upload-binary.sh if the binary does not run. */
+const TEST_RUN_FAILED = 3;
+
 type UploadOptions = {
   /** False if the binary is meant for other machines, so that it cannot be test-run on this host. */
   readonly isForHost?: boolean;
@@ -77,6 +80,9 @@ export async function uploadBinary(
   if (result.exitCode === 0) return;
   const directory = path.slice(0, path.lastIndexOf("/"));
   throw new DavitError("bootstrap_failed", `cannot copy davit to ${shell.target}: ${lastLine(result.stderr)}`, {
-    hint: `check the free space for ${directory} (df -h ${directory}), then try again`,
+    hint:
+      result.exitCode === TEST_RUN_FAILED
+        ? `check that an x86 processor has SSE4.2 (grep sse4_2 /proc/cpuinfo), and that ${directory} is not mounted noexec`
+        : `check the free space for ${directory} (df -h ${directory}), then try again`,
   });
 }

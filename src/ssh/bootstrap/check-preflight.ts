@@ -4,7 +4,7 @@
 import { USER } from "../paths.ts";
 import { architectureOf } from "./architecture.ts";
 import { minimumApiVersion, planEngine } from "./engine-plan.ts";
-import type { HostFacts } from "./facts.ts";
+import { CLOCK_ERROR_MS, type HostFacts } from "./facts.ts";
 import type { Finding, PreflightContext } from "./findings.ts";
 import { checkNetwork } from "./check-network.ts";
 import { type NodeFile, parseNodeFile } from "./node-file.ts";
@@ -38,6 +38,8 @@ export function checkPreflight(facts: HostFacts, context: PreflightContext): rea
 const CHECKS: readonly Check[] = [
   checkSystem,
   checkMachine,
+  checkProcessor,
+  checkSelinux,
   checkSystemd,
   checkFeatures,
   checkCgroups,
@@ -77,7 +79,7 @@ function checkSystem(facts: HostFacts): readonly Finding[] {
   };
   if (supported[id] === true) return [];
   const supportedList =
-    "supported are Debian 12 and 13, Ubuntu 22.04 and 24.04, Fedora from 40, Rocky Linux and AlmaLinux from 9";
+    "supported are Debian from 12, Ubuntu from 22.04, Fedora from 40, Rocky Linux and AlmaLinux from 9";
   const reason = supported[id] === false ? `${name} is too old` : `${name} is not supported`;
   return blocker("operating system", reason, supported[id] === false ? `upgrade it: ${supportedList}` : supportedList);
 }
@@ -85,6 +87,25 @@ function checkSystem(facts: HostFacts): readonly Finding[] {
 function checkMachine(facts: HostFacts): readonly Finding[] {
   if (architectureOf(facts.machine) !== undefined) return [];
   return blocker("architecture", `${facts.machine} is not supported`, "use a 64-bit host: x86_64 or aarch64");
+}
+
+/** The binary's JavaScript runtime dies of SIGILL without SSE4.2, which QEMU's default processor models lack. */
+function checkProcessor({ cpuFlags }: HostFacts): readonly Finding[] {
+  if (cpuFlags.length === 0 || cpuFlags.includes("sse4_2")) return [];
+  return blocker(
+    "processor",
+    "the processor has no SSE4.2, which davit needs",
+    "in a virtual machine, change the CPU type from kvm64 or qemu64 to host or x86-64-v2, then start it again",
+  );
+}
+
+function checkSelinux({ isSelinuxEnforcing }: HostFacts): readonly Finding[] {
+  if (!isSelinuxEnforcing) return [];
+  return warning(
+    "selinux",
+    "SELinux is enforcing, and davit has not been tested with it. Its agent and its HAProxy run unconfined",
+    "if something fails, look for denials with ausearch -m avc",
+  );
 }
 
 function checkSystemd(facts: HostFacts): readonly Finding[] {
@@ -106,7 +127,11 @@ const REQUIRED_KERNEL_FEATURES: Readonly<Record<string, string>> = {
 };
 
 function checkFeatures(facts: HostFacts): readonly Finding[] {
-  const hint = "use a kernel of the distribution, or load the module (modprobe) and add it to /etc/modules-load.d";
+  // Rocky Linux and AlmaLinux 10 have br_netfilter in this package.
+  const hint =
+    facts.packageManager === "dnf"
+      ? `install the kernel's other modules: dnf install kernel-modules-extra-${facts.kernel}`
+      : "use a kernel of the distribution, or load the module (modprobe) and add it to /etc/modules-load.d";
   const missing = Object.entries(REQUIRED_KERNEL_FEATURES).filter(([name]) => facts.features[name] === "no");
   return missing.flatMap(([name, purpose]) =>
     blocker("kernel", `the kernel ${facts.kernel} has no ${name}: required for ${purpose}`, hint),
@@ -156,7 +181,7 @@ function formatMib(bytes: number): string {
 
 function checkClock(facts: HostFacts, context: PreflightContext): readonly Finding[] {
   const skewMs = facts.wallMs - context.wallMs;
-  const minSkewMs = Math.abs(skewMs) - context.wallErrorMs;
+  const minSkewMs = Math.abs(skewMs) - context.wallErrorMs - CLOCK_ERROR_MS;
   if (!(minSkewMs > WARN_SKEW_MS)) return [];
   const message = `its clock is ${(Math.abs(skewMs) / 1000).toFixed(0)} s ${skewMs > 0 ? "ahead of" : "behind"} the coordinator's`;
   const hint = "turn on time synchronisation on both machines (timedatectl set-ntp true)";
@@ -198,7 +223,13 @@ function checkOtherCluster({ installed }: HostFacts, { nodeName, clusterId }: No
 }
 
 function checkEngine(facts: HostFacts): readonly Finding[] {
-  const { installed, version, apiVersion } = facts.docker;
+  const { installed, version, apiVersion, isSnap } = facts.docker;
+  if (isSnap)
+    return blocker(
+      "engine",
+      "Docker is installed as a snap, which cannot mount davit's configs and secrets",
+      "save the data that you need, run snap remove docker, then run the same command again: davit installs the distribution's Docker",
+    );
   if (installed) {
     if (apiVersion === undefined || isAtLeast(apiVersion, minimumApiVersion)) return [];
     return blocker(

@@ -3,12 +3,15 @@
 
 import { DavitError } from "../../core/model/errors.ts";
 
+/** The script prints whole seconds, and the middle of that second counts as the host's time. */
+export const CLOCK_ERROR_MS = 500;
+
 export type FeatureSupport = "yes" | "no" | "unknown";
 
 export type HostFacts = {
   readonly hostName: string;
   readonly isRoot: boolean;
-  /** The host's wall clock time when the script ran, in milliseconds. */
+  /** The host's wall clock time when the script ran, in milliseconds. It is off by up to CLOCK_ERROR_MS. */
   readonly wallMs: number;
   readonly os: {
     readonly id: string;
@@ -18,6 +21,8 @@ export type HostFacts = {
   };
   /** The output of `uname -m`: "x86_64", "aarch64". */
   readonly machine: string;
+  /** The flags of an x86 processor in /proc/cpuinfo. Empty for other processors. */
+  readonly cpuFlags: readonly string[];
   readonly kernel: string;
   readonly init: string;
   readonly hasSystemd: boolean;
@@ -44,6 +49,7 @@ export type HostFacts = {
     readonly version?: string;
     readonly apiVersion?: string;
     readonly byDavit: boolean;
+    readonly isSnap: boolean;
   };
   /** The installed network tools: "nft", "wg". */
   readonly tools: readonly string[];
@@ -57,6 +63,7 @@ export type HostFacts = {
    * AppArmor is enabled.
    */
   readonly appArmor: { readonly enabled: boolean; readonly parser: boolean };
+  readonly isSelinuxEnforcing: boolean;
   readonly installed: {
     readonly node: string;
     readonly issuers: string;
@@ -88,9 +95,10 @@ export function parseFacts(output: string): HostFacts {
   return {
     hostName: text("hostname"),
     isRoot: text("uid") === "0",
-    wallMs: Number(text("time")),
+    wallMs: Number(text("time")) * 1_000 + CLOCK_ERROR_MS,
     os: parseOs(lines("os")),
     machine: text("machine"),
+    cpuFlags: text("cpu-flags").split(/\s+/).slice(2),
     kernel: text("kernel"),
     init: lines("init")[0] ?? "",
     hasSystemd: lines("init").includes("systemd-is-running"),
@@ -125,6 +133,7 @@ export function parseFacts(output: string): HostFacts {
       enabled: lines("apparmor")[0] === "Y",
       parser: lines("apparmor").some((line) => line.endsWith("apparmor_parser")),
     },
+    isSelinuxEnforcing: text("selinux") === "1",
     installed: parseInstalled(text, lines),
   };
 }
@@ -205,17 +214,22 @@ function parseDocker(lines: readonly string[]): HostFacts["docker"] {
   return {
     installed: lines.some((line) => line.endsWith("/dockerd")) || apiVersion !== undefined,
     active: lines.includes("active") || apiVersion !== undefined,
+    isSnap: lines.some((line) => line === "from-snap" || line.includes("/snap/bin/")),
     byDavit: lines.includes("by-davit"),
     ...(version === undefined ? {} : { version }),
     ...(apiVersion === undefined ? {} : { apiVersion }),
   };
 }
 
-/** Settings such as AllowUsers have one line per value, so values are accumulated. */
+/**
+ * Settings such as AllowUsers have one line per value, so values are accumulated. OpenSSH 10.4 prints the names in
+ * mixed case.
+ */
 function parseSshd(lines: readonly string[]): HostFacts["sshd"] {
   const settings: Record<string, string[]> = {};
   for (const line of lines) {
-    const [name = "", ...values] = line.trim().split(/\s+/);
+    const [keyword = "", ...values] = line.trim().split(/\s+/);
+    const name = keyword.toLowerCase();
     settings[name] = [...(settings[name] ?? []), ...values];
   }
   return settings;

@@ -19,7 +19,9 @@ StartLimitIntervalSec=0
 
 [Service]
 Type=notify
-ExecStart=${AGENT_BINARY} agent
+# Under SELinux, a program outside a bin folder would stay in systemd's own domain. env makes it a normal service.
+ExecStart=/usr/bin/env ${AGENT_BINARY} agent
+SyslogIdentifier=davit
 Group=${USER}
 RuntimeDirectory=${RUNTIME_DIR.slice("/run/".length)}
 RuntimeDirectoryMode=0750

@@ -52,7 +52,8 @@ lock_holders() {
 }
 
 section time
-date +%s%3N
+# Whole seconds, because the date of uutils (Ubuntu 26.04) ignores the width in %3N.
+date +%s
 section uid
 id -u
 section hostname
@@ -61,6 +62,8 @@ section os
 cat /etc/os-release
 section machine
 uname -m
+section cpu-flags
+grep -m 1 '^flags' /proc/cpuinfo
 section kernel
 uname -r
 section init
@@ -116,14 +119,17 @@ timeout 10 docker version --format 'server {{.Server.Version}} {{.Server.APIVers
   dockerd --version | awk '{ sub(",", "", $3); print "program", $3 }'
 systemctl is-active docker
 [ -e "$ENGINE_MARKER" ] && echo by-davit
+systemctl is-active -q snap.docker.dockerd && echo from-snap
 section sshd
 timeout 5 sshd -T -C "user=$DAVIT_USER,host=localhost,addr=127.0.0.1,laddr=127.0.0.1,lport=22" |
-  grep -E '^(allow(users|groups|tcpforwarding|streamlocalforwarding)|deny(users|groups)|disableforwarding|pubkeyauthentication|authorizedkeysfile|maxsessions) '
+  grep -iE '^(allow(users|groups|tcpforwarding|streamlocalforwarding)|deny(users|groups)|disableforwarding|pubkeyauthentication|authorizedkeysfile|maxsessions) '
 section user
 id -nG "$DAVIT_USER"
 section apparmor
 cat /sys/module/apparmor/parameters/enabled
 command -v apparmor_parser
+section selinux
+cat /sys/fs/selinux/enforce
 
 section node
 cat "$NODE_FILE"

@@ -1,20 +1,23 @@
 #!/bin/sh
 # Installs the compressed binary from standard input, and keeps the old one as PATH.previous.
 # "$1": the path. "$2": the expected hash. "$3": the argument for a test run, or empty to skip it.
+# Exits with 3 if the test run fails.
 
 set -eu
-fail() {
-  echo "$1" >&2
-  exit 1
-}
 mkdir -p "$(dirname "$1")"
 new=$1.$$.part
 trap 'rm -f "$new"' EXIT
 rm -f "$1".*.part
 nice gzip -dc >"$new"
-[ "$(nice sha256sum "$new" | cut -c1-64)" = "$2" ] || fail "the hash differs after the upload"
+if [ "$(nice sha256sum "$new" | cut -c1-64)" != "$2" ]; then
+  echo "the hash differs after the upload" >&2
+  exit 1
+fi
 chmod 0755 "$new"
-if [ -n "$3" ]; then "$new" "$3" >/dev/null || fail "the new binary does not run on this host"; fi
+if [ -n "$3" ] && ! "$new" "$3" >/dev/null; then
+  echo "the new binary does not run on this host" >&2
+  exit 3
+fi
 sync "$new"
 if [ -e "$1" ]; then ln -f "$1" "$1.previous"; fi
 mv -f "$new" "$1"

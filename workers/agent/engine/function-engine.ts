@@ -2,7 +2,13 @@
 // agent's binary, which contains the JavaScript runtime, and the host's C libraries are mounted into each container.
 // That uses no disk space, and all functions share the same memory pages.
 
-import { BUNDLE_FOLDER, FUNCTION_IMAGE, isFunction, RUNTIME_ROLE } from "../../../src/core/model/function.ts";
+import {
+  BUNDLE_FOLDER,
+  FUNCTION_IMAGE,
+  isFunction,
+  RUNTIME_ROLE,
+  RUNTIME_VARIABLES,
+} from "../../../src/core/model/function.ts";
 import type { BindMount } from "../../../src/core/model/mounts.ts";
 import {
   type ConfigPaths,
@@ -15,6 +21,7 @@ import { DockerEngine } from "./docker-engine.ts";
 import { bodyOf, EngineHttp } from "./http-client.ts";
 import { splitReference } from "./image-reference.ts";
 import { checkProgress, readJsonLines } from "./streams.ts";
+import { confinesContainers, labelAsProgram, labelForContainers } from "./selinux.ts";
 
 const RUNTIME_PATH = "/davit";
 const IMAGE_FILES = {
@@ -27,13 +34,15 @@ export class FunctionEngine extends DockerEngine {
   readonly #http: EngineHttp;
   readonly #binary: string;
   readonly #run: HostCommand;
+  readonly #addressPool: () => string | undefined;
   #libraries: readonly string[] | undefined;
 
-  constructor(socketPath: string, binary: string, run: HostCommand) {
+  constructor(socketPath: string, binary: string, run: HostCommand, addressPool: () => string | undefined) {
     super(socketPath);
     this.#http = new EngineHttp(socketPath);
     this.#binary = binary;
     this.#run = run;
+    this.#addressPool = addressPool;
   }
 
   override async pullImage(
@@ -57,10 +66,13 @@ export class FunctionEngine extends DockerEngine {
 
   override async createContainer(request: ContainerRequest, configs: ConfigPaths): Promise<string> {
     const { task } = request;
+    if (confinesContainers()) await labelForContainers(this.#run, configs);
     if (!isFunction(task.container)) return await super.createContainer(request, configs);
+    if (confinesContainers()) await labelAsProgram(this.#run, this.#binary);
     this.#libraries ??= await this.#findLibraries();
     const container = {
       ...task.container,
+      env: { ...task.container.env, [RUNTIME_VARIABLES.addressPool]: this.#addressPool() ?? "" },
       entrypoint: [RUNTIME_PATH, RUNTIME_ROLE, BUNDLE_FOLDER],
       mounts: [
         ...task.container.mounts,

@@ -4,7 +4,10 @@
 import { mkdtempSync, readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
 import { BUNDLE_MAIN, COMPRESSED_SUFFIX } from "../../../src/core/model/function.ts";
 
-export type CallContext = { readonly waitUntil: (promise: unknown) => void };
+export type CallContext = {
+  readonly waitUntil: (promise: unknown) => void;
+  readonly passThroughOnException: () => void;
+};
 export type ScheduledEvent = { readonly scheduledTime: number; readonly cron: string };
 
 /** The default export of a function. */

@@ -2,6 +2,7 @@
 // Response, the client gets an error status without details, and the details are logged.
 
 import type { CallContext, Handlers } from "./bundle.ts";
+import { withClientUrl } from "./client-request.ts";
 
 /** Writes a log line. */
 export type Report = (text: string, ...errors: readonly unknown[]) => void;
@@ -26,14 +27,11 @@ export function createHandler(input: HandlerInput): (request: Request, env: obje
   return async (request, env) => {
     if (handlers.fetch === undefined) return new Response("The function has no fetch handler.\n", { status: 501 });
     const { method, url, headers } = request;
-    // the ingress terminates TLS, but links and redirects need the URL that the client used
-    if (headers.get("x-forwarded-proto") === "https")
-      Object.defineProperty(request, "url", { value: url.replace(/^http:/, "https:") });
     const mayUpgrade = handlers.websocket !== undefined && headers.has("upgrade");
     // omit the query, which may contain secrets
     const describeRequest = (): string => `${method} ${URL.parse(url, "http://function")?.pathname ?? ""}`;
     try {
-      const result = await withTimeout(input, handlers.fetch(request, env, background.context));
+      const result = await withTimeout(input, handlers.fetch(withClientUrl(request), env, background.context));
       if (result instanceof Response) return result;
       if (result === undefined && mayUpgrade) return undefined;
       if (result === TIMED_OUT) {
@@ -76,6 +74,8 @@ export class BackgroundTasks {
           .finally(() => this.#pending.delete(pending));
         this.#pending.add(pending);
       },
+      // Cloudflare would pass the request to the origin server after an exception. A function here has no origin.
+      passThroughOnException: () => undefined,
     };
   }
 

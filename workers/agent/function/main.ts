@@ -6,6 +6,7 @@ import { DEFAULT_REQUEST_TIMEOUT_MS, FUNCTION_PORT, RUNTIME_VARIABLES } from "..
 import { type Handlers, loadHandlers, unpackBundle } from "./bundle.ts";
 import { BackgroundTasks, createHandler, type Report } from "./handler.ts";
 import { Vitals } from "./vitals.ts";
+import { clientAddressOf, serverRequestOf } from "./client-request.ts";
 
 /**
  * Timeout for loading the bundle. It must be under one minute: after that, a task counts as ready even if it does not
@@ -119,9 +120,13 @@ function checkHandlers(handlers: Handlers, hasSchedule: boolean, report: Report)
  * Bun expects the server, so it provides both.
  */
 function createFetchEnv(server: Bun.Server<unknown>): object {
-  const methods = (["upgrade", "requestIP", "publish"] as const).map((name) => [
-    name,
-    { value: server[name].bind(server) },
-  ]);
-  return Object.defineProperties({ ...process.env }, Object.fromEntries(methods));
+  const methods: Pick<typeof server, "upgrade" | "requestIP" | "publish"> = {
+    upgrade: (request, ...options) => server.upgrade(serverRequestOf(request), ...options),
+    requestIP: (request) =>
+      clientAddressOf(request, server.requestIP(serverRequestOf(request)), runtimeVariable("addressPool")),
+    publish: server.publish.bind(server),
+  };
+  // the methods are not enumerable, so that `env` still lists only variables
+  const properties = Object.entries(methods).map(([name, value]) => [name, { value }]);
+  return Object.defineProperties({ ...process.env }, Object.fromEntries(properties));
 }

@@ -97,3 +97,8 @@ export function tasksWithNetwork(view: NetworkView): ReadonlySet<TaskId> {
   );
   return new Set(readyTasks.map((task) => task.taskId));
 }
+
+/** Returns the cluster's address pool, or undefined until the node has its routes. */
+export function addressPoolOf(routes: Routes["sections"]): string | undefined {
+  return Object.values(routes).flatMap(({ content }) => (content.kind === "mesh" ? [content.addressPool] : []))[0];
+}

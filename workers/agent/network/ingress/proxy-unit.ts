@@ -33,9 +33,11 @@ StartLimitIntervalSec=0
 
 [Service]
 Type=notify
-ExecStart=${HAPROXY_PATH} -Ws -f ${directory}/${CONFIG_FILE} -p ${runtimeDirectory}/haproxy.pid -S ${runtimeDirectory}/master.sock,mode,600,level,admin
+# env keeps HAProxy out of SELinux's haproxy_t, which may not read davit's files or connect to most ports.
+ExecStart=/usr/bin/env ${HAPROXY_PATH} -Ws -f ${directory}/${CONFIG_FILE} -p ${runtimeDirectory}/haproxy.pid -S ${runtimeDirectory}/master.sock,mode,600,level,admin
 ExecReload=/bin/chmod 711 ${runtimeDirectory}
 ExecReload=/bin/kill -USR2 $MAINPID
+SyslogIdentifier=haproxy
 KillMode=mixed
 Restart=always
 RestartSec=1

@@ -1,0 +1,79 @@
+// Tests the join's checks against systems that the lab does not run. The real script runs with fake programs that
+// behave as those systems' sources and documentation say.
+
+import { expect, test } from "vitest";
+import { checkPreflight } from "../../src/ssh/bootstrap/check-preflight.ts";
+import { gatherFacts } from "../../src/ssh/bootstrap/preflight.ts";
+import { AGENT_UNIT } from "../../src/ssh/bootstrap/units.ts";
+import { labelForContainers } from "../../workers/agent/engine/selinux.ts";
+import { renderUnit } from "../../workers/agent/network/ingress/proxy-unit.ts";
+import { WIREGUARD_DIR } from "../../workers/agent/network/mesh/names.ts";
+import { KilledHost } from "../fakes/killed-host.ts";
+import { context, factsOf, NOW_MS } from "./host-facts.ts";
+
+/** These programs do nothing, so that the script neither changes this machine's network nor asks its services. */
+const INERT = Object.fromEntries(
+  ["ip", "modprobe", "docker", "dockerd", "systemctl", "sshd", "ufw", "dpkg"].map((name) => [
+    name,
+    "#!/bin/sh\nexit 1\n",
+  ]),
+);
+
+async function messagesWith(programs: Readonly<Record<string, string>>, where: string): Promise<readonly string[]> {
+  const facts = await gatherFacts(new KilledHost([], { ...INERT, ...programs }).shell, true);
+  return checkPreflight(facts, context).flatMap((finding) => (finding.where === where ? [finding.message] : []));
+}
+
+test("the clock of Ubuntu 26.04 is read correctly, although its date prints nanoseconds for %3N", async () => {
+  const date = `#!/bin/sh\necho "$1" | sed 's/^+//; s/%s/${NOW_MS / 1_000}/; s/%3*N/123456789/'\n`;
+  expect(await messagesWith({ date }, "clock")).toEqual([]);
+});
+
+test("the settings of OpenSSH 10.4 are checked, although it prints their names in mixed case", async () => {
+  const sshd = "#!/bin/sh\necho AllowUsers admin\n";
+  expect(await messagesWith({ sshd }, "sshd")).toEqual(["the SSH server allows only the users admin (AllowUsers)"]);
+});
+
+test("a host with Docker from snap cannot join", async () => {
+  const systemctl = '#!/bin/sh\n[ "$*" = "is-active -q snap.docker.dockerd" ]\n';
+  expect(await messagesWith({ systemctl }, "engine")).toEqual([expect.stringContaining("installed as a snap")]);
+});
+
+test("a processor without SSE4.2 cannot join, and an arm64 processor has no such flag to check", () => {
+  expect(checkPreflight(factsOf({ "cpu-flags": "flags\t\t: fpu sse sse2 pni cx16" }), context)).toMatchObject([
+    { where: "processor", isBlocking: true, hint: expect.stringContaining("kvm64") },
+  ]);
+  expect(checkPreflight(factsOf({ machine: "aarch64", "cpu-flags": "" }), context)).toEqual([]);
+});
+
+test("on Rocky Linux 10, the hint for a missing br_netfilter names the package for the running kernel", () => {
+  const rocky = { os: "ID=rocky\nVERSION_ID=10.0", kernel: "6.12.0-55.el10_0.x86_64", packager: "/usr/bin/dnf" };
+  const findings = checkPreflight(factsOf({ ...rocky, features: "br_netfilter no" }), context);
+  expect(findings[0]?.hint).toContain("dnf install kernel-modules-extra-6.12.0-55.el10_0.x86_64");
+});
+
+test("WireGuard's configuration is in the only folder that Ubuntu's AppArmor profile lets wg read", () => {
+  expect(WIREGUARD_DIR).toMatch(/^\/etc\/wireguard\//);
+});
+
+test("a join warns if SELinux is enforcing", () => {
+  expect(checkPreflight(factsOf({ selinux: "1" }), context)).toMatchObject([{ where: "selinux", isBlocking: false }]);
+  expect(checkPreflight(factsOf({ selinux: "0" }), context)).toEqual([]);
+});
+
+test("the agent and the proxy start through a program that SELinux labels bin_t, which makes them normal services", () => {
+  const proxyUnit = renderUnit({ directory: "/var/lib/davit/ingress", runtimeDirectory: "/run/davit-ingress" });
+  for (const unit of [AGENT_UNIT, proxyUnit]) expect(unit).toMatch(/^ExecStart=\/usr\/bin\/env /m);
+});
+
+test("under SELinux a container's files get the label for containers, and a failure to label them is an error", async () => {
+  const commands: string[] = [];
+  const label = (exitCode: number): Promise<void> =>
+    labelForContainers(
+      async (argv) => (commands.push(argv.join(" ")), { exitCode, stdout: "", stderr: "not supported" }),
+      { "/run/secrets/db": "/run/davit/secrets/a" },
+    );
+  await label(0);
+  expect(commands).toEqual(["chcon -R -t container_file_t -l s0 -- /run/davit/secrets/a"]);
+  await expect(label(1)).rejects.toThrow("not supported");
+});

@@ -1,0 +1,28 @@
+// Labels the files that davit mounts into containers, so that SELinux lets containers read them. Docker can do that
+// only for mounts in its older `Binds` form, which would also create an empty folder in place of a missing secret.
+
+import { existsSync } from "node:fs";
+import { type ConfigPaths, EngineError } from "../../../src/ports/container-engine.ts";
+import type { HostCommand } from "../network/run-command.ts";
+
+/** Returns whether SELinux is enabled and its policy confines containers. */
+export function confinesContainers(): boolean {
+  return existsSync("/sys/fs/selinux/enforce") && existsSync("/usr/share/containers/selinux/contexts");
+}
+
+/** Gives configs, secrets, folders and bundles the label that Docker's mount option `z` sets. */
+export async function labelForContainers(run: HostCommand, configs: ConfigPaths): Promise<void> {
+  const paths = Object.values(configs);
+  if (paths.length > 0) await chcon(run, "-R", "-t", "container_file_t", "-l", "s0", "--", ...paths);
+}
+
+/** The agent's binary is a function's entry point. Its folder gives it the label of a library, which cannot be one. */
+export async function labelAsProgram(run: HostCommand, path: string): Promise<void> {
+  await chcon(run, "-t", "bin_t", "--", path);
+}
+
+async function chcon(run: HostCommand, ...args: readonly string[]): Promise<void> {
+  const { exitCode, stderr } = await run(["chcon", ...args]);
+  if (exitCode !== 0)
+    throw new EngineError("failed", `cannot label the container's files for SELinux: ${stderr.trim()}`);
+}
