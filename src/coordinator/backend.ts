@@ -131,19 +131,24 @@ export function createBackend(input: BackendInput): Backend {
     accessLog: (id, service, options, onLine, signal) =>
       input.calls.accessLog(nodeOf(input, id), { service, ...logQuery(options) }, onLine, signal),
     measurePeer: (id, peer, withStream) => input.calls.measurePeer(nodeOf(input, id), peer, withStream),
-    nodeContact: (id) => ({
-      message: contactMessage(input, id),
-      needsUpgrade: coordinator.needsUpgrade(id),
-      refusal: coordinator.refusalOf(id),
-      pause: coordinator.pauseOf(id),
-      routesBehindMs: coordinator.routesBehindMs(id),
-    }),
+    nodeContact: (id) => nodeContact(input, id),
     seal: input.seal,
     sealSecret: input.sealSecret,
     sealCertificate: (...args) => sealCertificate(input, ...args),
     jitterOf: input.jitterOf,
     recordTokenUse: (id) => void tokenLastUsedMs.set(id, clock.nowMs()),
     tokenLastUsedMs: (id) => tokenLastUsedMs.get(id),
+  };
+}
+
+function nodeContact(input: BackendInput, id: NodeId): ReturnType<Backend["nodeContact"]> {
+  const { coordinator } = input;
+  return {
+    message: contactMessage(input, id),
+    needsUpgrade: coordinator.needsUpgrade(id),
+    refusal: coordinator.refusalOf(id),
+    pause: coordinator.pauseOf(id),
+    routesBehindMs: coordinator.routesBehindMs(id),
   };
 }
 
