@@ -14,6 +14,7 @@ import type { NodeId, TaskId, TokenId } from "../core/model/ids.ts";
 import type { NodeTrafficStats } from "../core/model/traffic-stats.ts";
 import type { AuditDraft, AuditEntry, DavitEvent, Node, SshAddress, Volume } from "../core/model/records.ts";
 import type { SecretValue } from "../core/model/secret.ts";
+import type { BackupSource, Snapshot } from "../core/model/volume-backup.ts";
 import type { VolumeTransfer } from "../core/model/volume-transfer.ts";
 import type { World } from "../core/model/world.ts";
 import type { UsageBackend } from "./usage-backend.ts";
@@ -165,10 +166,9 @@ export interface Backend {
   /** Rejects with `conflict` if the state of the nodes would make the last step of this volume move fail. */
   checkMove(transfer: VolumeTransfer): Promise<void>;
   /** Lists the backups of a volume, oldest first. The given node reads them from the backup repository. */
-  volumeSnapshots(
-    volume: Volume,
-    viaNode: NodeId,
-  ): Promise<readonly { readonly id: string; readonly atMs: number; readonly isIncomplete?: true }[]>;
+  volumeSnapshots(volume: Volume, viaNode: NodeId): Promise<readonly Snapshot[]>;
+  /** Like `volumeSnapshots`, for backups whose volume need not exist. */
+  sourceSnapshots(source: BackupSource, viaNode: NodeId): Promise<readonly Snapshot[]>;
   /** Resource usage of nodes, services and tasks. */
   readonly usage: UsageBackend;
   /**

@@ -168,10 +168,14 @@ function backupLines({ state }: World): readonly string[] {
     ...headerLines(
       "davit_volume_backup_failed",
       "gauge",
-      "1 if the last backup or trial restore failed, or is overdue",
+      "1 if the last backup or trial restore failed or is overdue, or if backups cannot work",
     ),
-    ...backups.map(({ volume, failures, run }) =>
-      sampleLine("davit_volume_backup_failed", { volume }, failures !== undefined || run?.isOverdue === true ? 1 : 0),
+    ...backups.map(({ volume, failures, obstacles, run }) =>
+      sampleLine(
+        "davit_volume_backup_failed",
+        { volume },
+        (failures ?? obstacles) !== undefined || run?.isOverdue === true ? 1 : 0,
+      ),
     ),
   ];
 }

@@ -16,6 +16,10 @@ export const volumeBackupSchema = z
     lastAt: optional(timestamp),
     snapshot: optional(text),
     bytes: optional(integer),
+    /** The parts of the settings that had no effect in the last backup. Absent if there are none. */
+    warnings: optional(z.array(text)),
+    /** The reasons why backups cannot work with the current settings. Absent if none is known. */
+    obstacles: optional(z.array(text)),
     /** When the next backup is due. Absent without a schedule. */
     nextAt: optional(timestamp),
     /** When a test restore last succeeded. Absent if none has. */
@@ -43,6 +47,8 @@ const snapshotSchema = z
   .object({
     id: text,
     at: timestamp,
+    /** The total size of its files. Absent if it could not be measured in time. */
+    bytes: optional(integer),
     /** Set if the snapshot is from a failed backup and lacks files that could not be read. */
     isIncomplete: optional(z.literal(true)),
   })
@@ -53,11 +59,32 @@ const readerNodeParameter = z.exactOptional(
   shortText.openapi({ description: "the node that reads the repository; default: the volume's node" }),
 );
 
+const backupSourceSchema = z
+  .strictObject({
+    repository: optional(shortText.openapi({ description: "default: the volume's repository" })),
+    volume: optional(shortText.openapi({ description: "the volume that was backed up; it need not exist any more" })),
+    password: optional(shortText.openapi({ description: "the secret with the repository's password" })),
+    secretEnv: optional(
+      z.record(shortText, shortText).openapi({ description: "variables for restic, with the names of their secrets" }),
+    ),
+    sshKey: optional(shortText.openapi({ description: "the secret with the private key for an SFTP server" })),
+  })
+  .openapi("BackupSource");
+export type BackupSourceRequest = Infer<typeof backupSourceSchema>;
+
 export const backUpVolume = endpoint("POST /v1/volumes/{ref}/backup", {
   summary: "Backs up a volume now. Responds immediately; the volume's backup status shows the result",
   access: "deploy",
   ifMatch: true,
-  body: z.strictObject({ repository: optional(shortText), node: optional(shortText) }).openapi("BackUpVolumeRequest"),
+  body: z
+    .strictObject({
+      repository: optional(shortText),
+      node: optional(shortText),
+      force: optional(
+        z.boolean().openapi({ description: "also if the volume is empty, or new to a repository that has backups" }),
+      ),
+    })
+    .openapi("BackUpVolumeRequest"),
   answer: volumeBackupSchema,
 });
 
@@ -71,10 +98,12 @@ export const verifyVolumeBackup = endpoint("POST /v1/volumes/{ref}/backup/verify
 
 export const restoreVolume = endpoint("POST /v1/volumes/{ref}/restore", {
   summary:
-    "Replaces the data of a volume with a backup. The volume's services are stopped after the backup is downloaded",
+    "Replaces the data of a volume with a backup. The volume's services are stopped after the backup is downloaded. With `from`, a missing volume is created",
   access: "deploy",
   ifMatch: true,
-  body: z.strictObject({ snapshot: optional(shortText), node: optional(shortText) }).openapi("RestoreVolumeRequest"),
+  body: z
+    .strictObject({ snapshot: optional(shortText), node: optional(shortText), from: optional(backupSourceSchema) })
+    .openapi("RestoreVolumeRequest"),
   answer: volumeBackupSchema,
 });
 
@@ -82,5 +111,12 @@ export const listSnapshots = endpoint("GET /v1/volumes/{ref}/snapshots", {
   summary: "Lists the backups in a volume's repository, oldest first",
   access: "read",
   query: z.strictObject({ node: readerNodeParameter }),
+  answer: z.array(snapshotSchema),
+});
+
+export const searchSnapshots = endpoint("POST /v1/volumes/{ref}/snapshots/search", {
+  summary: "Lists the backups of a volume in any repository, oldest first. The volume need not exist",
+  access: "deploy",
+  body: z.strictObject({ from: backupSourceSchema, node: readerNodeParameter }).openapi("SearchSnapshotsRequest"),
   answer: z.array(snapshotSchema),
 });

@@ -58,6 +58,8 @@ const clusterProblemSchema = z
     problemVariant("volume_move_failed", {}),
     problemVariant("volume_copy_failed", {}),
     problemVariant("volume_deletion_failed", {}),
+    problemVariant("volume_backup_blocked", {}),
+    problemVariant("volume_backup_degraded", {}),
     problemVariant("volume_backup_failed", { operation: backupOperationSchema }),
     problemVariant("volume_backup_overdue", { operation: backupOperationSchema }),
     problemVariant("certificate_not_issued", {}),

@@ -44,7 +44,7 @@ export type BackendInput = {
   readonly calls: AgentCalls;
   readonly volumes: Pick<VolumeClient, "sizes" | "missing" | "read" | "receive" | "discard">;
   readonly transfers: Pick<VolumeTransferController, "checkMove">;
-  readonly backups: Pick<VolumeBackupController, "snapshots">;
+  readonly backups: Pick<VolumeBackupController, "snapshots" | "sourceSnapshots">;
   /** Returns the reason why the host of a removed node has not been cleaned up yet. */
   readonly cleanupMessageOf: (id: NodeId) => string;
   /** Returns the command that sets the new address of a lost node, if davit has found one. */
@@ -169,13 +169,21 @@ function sealCertificate(
 
 type VolumeCalls = Pick<
   Backend,
-  "volumeSizes" | "missingVolumes" | "volumeSnapshots" | "readVolume" | "receiveVolume" | "discardVolume" | "checkMove"
+  | "volumeSizes"
+  | "missingVolumes"
+  | "volumeSnapshots"
+  | "sourceSnapshots"
+  | "readVolume"
+  | "receiveVolume"
+  | "discardVolume"
+  | "checkMove"
 >;
 
 function volumeCalls(input: BackendInput): VolumeCalls {
   return {
     volumeSizes: (id, names) => input.volumes.sizes(nodeOf(input, id), names),
     missingVolumes: (id, names) => input.volumes.missing(nodeOf(input, id), names),
+    sourceSnapshots: (source, viaNode) => input.backups.sourceSnapshots(source, viaNode),
     volumeSnapshots: (volume, through) => input.backups.snapshots(volume.id, through),
     readVolume: (id, volume) => input.volumes.read(nodeOf(input, id), volume),
     receiveVolume: (id, volume, archive) => input.volumes.receive(nodeOf(input, id), volume, archive),

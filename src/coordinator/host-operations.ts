@@ -33,6 +33,8 @@ import { createVolumeReplicaClient } from "./volumes/volume-replica-client.ts";
 import { NodeJoiner } from "./nodes/join.ts";
 import { createNodePipe } from "./volumes/legacy/node-pipes.ts";
 import { createPeerPipe } from "./volumes/peer-pipes.ts";
+import { createLegacyRestic } from "./volumes/legacy/restic-runner.ts";
+import { createRepositoryClient } from "./volumes/repository-client.ts";
 import { createResticClient, type ResticClient } from "./volumes/restic-client.ts";
 import { VolumeBackupController } from "./volumes/volume-backup-controller.ts";
 import { VolumeReplicaController } from "./volumes/volume-replica-controller.ts";
@@ -100,7 +102,8 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
   const volumes = createVolumeClient(transports);
   const store = createVolumeStoreClient(agents, () => input.queue.state);
   const transfers = new VolumeTransferController(context, { hosts: volumes, store });
-  const backups = createVolumeBackupController(input, createResticClient(transports));
+  const repositories = createRepositoryClient(transports, createLegacyRestic(transports));
+  const backups = createVolumeBackupController(input, createResticClient(repositories));
   return {
     joins: new NodeJoiner({
       ...input,

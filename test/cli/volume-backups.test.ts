@@ -4,7 +4,10 @@ import { expect, test, vi } from "vitest";
 import { recordBackup, recordRunFailure } from "../../src/core/commands/volumes/volume-backups.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId } from "../../src/core/model/ids.ts";
+import type { BackupSpec, StackSpec, VolumeSpec } from "../../src/core/model/service-spec.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
+import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
+import { commandContext } from "../fakes/command-context.ts";
 import { deploy, serve, type Serving } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";
@@ -97,4 +100,79 @@ test("when one volume's backup repository cannot be read, `volume snapshots` nam
   expect(await cli.run("volume", "snapshots")).toBe(5);
   expect(cli.stdout).toMatch(/shop_data +1a2b3c4d/);
   expect(cli.stderr).toContain("cannot list the backups of a_data: unable to open config file");
+});
+
+test("a removed volume's backups are listed with sizes and restored under another name before its stack is deployed", async () => {
+  const { backend, client } = await shop();
+  backend.snapshotsOf = (name) => (name === "old_data" ? [{ id: "1a2b3c4d", atMs: 0, bytes: 3 * 1_048_576 }] : []);
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", "restore", "old_data", "--yes")).not.toBe(0);
+  expect(cli.stderr).toContain("davit volume restore old_data --from PLACE");
+  expect(await cli.run("volume", "snapshots", "old_data", "--from", "/mnt/nas"), cli.stderr).toBe(0);
+  expect(cli.stdout).toMatch(/old_data +1a2b3c4d +\S+Z +3(\.0)? MiB/);
+  const restore = ["volume", "restore", "new_data", "--from", "/mnt/nas", "--yes", "--detach"];
+  expect(await cli.run(...restore)).not.toBe(0);
+  expect([cli.stderr, backend.model.state.volume.size]).toEqual([expect.stringContaining("no backup of new_data"), 1]);
+  expect(await cli.run(...restore, "--from-volume", "old_data", "--secret-env", "A=b"), cli.stderr).toBe(0);
+  await deploy(client, stackOf("new", [serviceOf("new", "db", { replicas: 1, volume: "new_data" })]));
+  const { id, stack } = await client("GET /v1/volumes/{ref}", { ref: "new_data" });
+  const source = { repository: "/mnt/nas", volume: "old_data", secretEnv: { A: "b" } };
+  expect([stack, backend.model.state.volumeBackup.get(asId(id))?.run]).toMatchObject(["new", { source }]);
+});
+
+test("a token for one stack cannot read the backups of other volumes", async () => {
+  const client = await (await shop()).clientOf("deployer", "shop");
+  const request = { ref: "shop_data", body: { from: { repository: "/mnt/nas", volume: "bank_data" } } };
+  await expect(client("POST /v1/volumes/{ref}/restore", request)).rejects.toThrow("permission denied");
+  await expect(client("POST /v1/volumes/{ref}/snapshots/search", request)).rejects.toThrow("permission denied");
+});
+
+function shopWith(backup: BackupSpec, changes: Partial<VolumeSpec> = {}): StackSpec {
+  const stack = stackOf("shop", [
+    serviceOf("shop", "store", { replicas: 1, volume: "shop_data" }),
+    serviceOf("shop", "web"),
+  ]);
+  return { ...stack, volumes: stack.volumes.map((volume) => ({ ...volume, backup, ...changes })) };
+}
+
+test.each([
+  [{ repository: "n9:/srv" }, "there is no node n9"],
+  [{ repository: "/mnt", password: "typo" }, "the secret typo does not exist"],
+  [{ repository: "sftp:ann@nas:/srv" }, "an SFTP server needs a key"],
+  [{ repository: "n1:/run/backups" }, "/run/backups is in memory"],
+  [{ repository: "/var/lib/docker/volumes/shop_data/_data" }, "/var/lib/docker/volumes/shop_data/_data is inside"],
+])(
+  "backup settings %j that cannot work are shown by the deployment, `volume ls` and `status`",
+  async (backup, reason) => {
+    const { backend, client } = await shop();
+    const { result } = deployStack(shopWith(backup))(backend.model.state, commandContext(backend.model.nowMs));
+    expect(result.warnings.join()).toContain(`shop_data cannot be backed up: ${reason}`);
+    await deploy(client, shopWith(backup));
+    for (const argv of [["volume", "ls"], ["status"]]) {
+      const cli = new Harness({ client });
+      await cli.run(...argv);
+      expect(cli.stdout).toContain(reason);
+    }
+  },
+);
+
+test("a deployment refuses backups of a bind volume, and hooks in a service that does not mount the volume", async () => {
+  const { client } = await shop();
+  const bind = { driverOpts: { type: "none", o: "bind", device: "/srv/big" } };
+  await expect(deploy(client, shopWith({ repository: "/mnt" }, bind))).rejects.toThrow("it is backed by /srv/big");
+  const hooks = { repository: "/mnt", service: "shop_web", before: ["true"] };
+  await expect(deploy(client, shopWith(hooks))).rejects.toThrow("shop_web does not mount the volume");
+});
+
+test("a warning of the last backup appears in its result, in `volume ls` and in `status`", async () => {
+  const serving = await shop();
+  const cli = new Harness({ client: serving.client });
+  const done = cli.run("volume", "backup", "shop_data", "--to", "/mnt");
+  const usedSettings = { repository: "/mnt", password: "x" };
+  const made = { usedSettings, snapshot: "aa", bytes: 5, description: "", warnings: ["before did not run"] };
+  await serving.backend.mutate(recordBackup({ ...(await waitForPendingRun(serving)), ...made }));
+  await done;
+  await cli.run("volume", "ls");
+  await cli.run("status");
+  expect(cli.stdout.match(/before did not run/g)).toHaveLength(3);
 });

@@ -80,7 +80,8 @@ class FakeCluster {
   /** Throws to simulate that the nodes reject a volume move. */
   refuseMove: () => void = () => undefined;
   /** The backups of a volume. */
-  snapshotsOf: (volume: string) => readonly { readonly id: string; readonly atMs: number }[] = () => [];
+  snapshotsOf: (volume: string) => readonly { readonly id: string; readonly atMs: number; readonly bytes?: number }[] =
+    () => [];
   /** The traffic statistics of a node's ingress. */
   figuresOf: (node: NodeId) => NodeTrafficStats = () => [];
   /** The access log of a node's ingress. */
@@ -227,7 +228,10 @@ class FakeCluster {
         discard: async (node, { name }) => void archives.delete(`${node.name}/${name}`),
       },
       transfers: { checkMove: async () => this.refuseMove() },
-      backups: { snapshots: async (volume) => this.snapshotsOf(this.model.state.volume.get(volume)?.name ?? "") },
+      backups: {
+        snapshots: async (volume) => this.snapshotsOf(this.model.state.volume.get(volume)?.name ?? ""),
+        sourceSnapshots: async ({ volume }) => this.snapshotsOf(volume),
+      },
       cleanupMessageOf: () => "",
       addressAdviceFor: () => undefined,
       links: {

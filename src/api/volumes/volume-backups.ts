@@ -1,9 +1,10 @@
 // Handles the API endpoints for volume backups and builds their views.
 
 import type * as contract from "../../contract/backups.ts";
-import type { VolumeBackupView } from "../../contract/backups.ts";
+import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
 import type { Command } from "../../core/commands/command.ts";
 import type { IfMatch } from "../../core/commands/change-set.ts";
+import { resolveBackupSource } from "../../core/commands/volumes/backup-sources.ts";
 import { chooseReaderNode } from "../../core/commands/volumes/due-backups.ts";
 import { ifUnchanged } from "../../core/commands/if-match.ts";
 import { findByNameOrId } from "../../core/commands/resolve.ts";
@@ -12,12 +13,16 @@ import {
   backUpVolume,
   withReadSettings,
   repositoryOf,
+  restoreNewVolume,
   restoreVolume,
   verifyBackup,
 } from "../../core/commands/volumes/volume-backups.ts";
+import { backupObstacles } from "../../core/facts/backup-obstacles.ts";
+import { isSameSnapshot } from "../../core/facts/volume-backups.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import type { Volume } from "../../core/model/records.ts";
-import type { BackupRun } from "../../core/model/volume-backup.ts";
+import type { NodeId } from "../../core/model/ids.ts";
+import type { Node, Volume } from "../../core/model/records.ts";
+import type { BackupRun, BackupSource, Snapshot } from "../../core/model/volume-backup.ts";
 import type { State, World } from "../../core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "../bind.ts";
 import type { Actor } from "../context.ts";
@@ -44,32 +49,77 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
       runCommand(request, "volume.backup", params.ref, (ref) => backUpVolume({ ref, worldOf, ...body })),
     "POST /v1/volumes/{ref}/backup/verify": ({ params, ...request }) =>
       runCommand(request, "volume.verify_backup", params.ref, (ref) => verifyBackup({ ref, worldOf })),
-    "POST /v1/volumes/{ref}/restore": ({ params, body, ...request }) => {
-      const { snapshot = "latest", node } = body;
-      const { presence } = backend.world();
-      const isConnected = (id: string): boolean =>
-        [...presence].some(([nodeId, state]) => nodeId === id && state === "ready");
-      return runCommand(request, "volume.restore", params.ref, (ref) =>
-        restoreVolume({ ref, snapshot, node, worldOf, isConnected }),
+    "POST /v1/volumes/{ref}/restore": async ({ params: { ref }, body, ...request }) => {
+      const { snapshot = "latest", node, from } = body;
+      const isConnected = (id: NodeId): boolean => backend.world().presence.get(id) === "ready";
+      const input = { snapshot, node, worldOf, isConnected };
+      if (from === undefined)
+        return await runCommand(request, "volume.restore", ref, (id) => restoreVolume({ ...input, ref: id }));
+      const { source, snapshots, volume } = await readSource(deps, request.actor, "volume.restore", {
+        ref,
+        from,
+        node,
+      });
+      checkHasSnapshot(source, snapshots, snapshot);
+      if (volume !== undefined)
+        return await runCommand(request, "volume.restore", ref, (id) => restoreVolume({ ...input, ref: id, source }));
+      const { result } = await mutate(
+        deps,
+        request.actor,
+        "volume.restore",
+        restoreNewVolume({ ...input, ref, source }),
       );
+      return volumeBackupView(backend.world().state, result) ?? {};
     },
     "GET /v1/volumes/{ref}/snapshots": async ({ params, query }) => {
       const world = backend.world();
-      const { state } = world;
-      const volume = findByNameOrId("volume", state.volume.values(), params.ref);
-      const record = backupOf(state, volume.id);
+      const volume = findByNameOrId("volume", world.state.volume.values(), params.ref);
+      const record = backupOf(world.state, volume.id);
       if (repositoryOf(withReadSettings(volume, record), record) === undefined) return [];
-      const node =
-        query.node === undefined
-          ? chooseReaderNode(world, volume.id)
-          : findByNameOrId("node", state.node.values(), query.node);
-      if (node === undefined)
-        throw new DavitError("unavailable", `list the backups of ${volume.name}: no node answers`, {
-          hint: "see davit node ls",
-        });
-      return (await backend.volumeSnapshots(volume, node.id)).map(({ atMs, ...rest }) => ({ ...rest, at: iso(atMs) }));
+      const node = readerNodeOf(world, volume.name, volume, query.node);
+      return (await backend.volumeSnapshots(volume, node.id)).map(snapshotView);
     },
+    "POST /v1/volumes/{ref}/snapshots/search": async ({ params: { ref }, body, actor }) =>
+      (await readSource(deps, actor, "volume.search_snapshots", { ref, ...body })).snapshots.map(snapshotView),
   };
+}
+
+/** Lists the backups that a request names. They may be another stack's, so a token for single stacks is refused. */
+async function readSource(
+  deps: ApiDependencies,
+  actor: Actor,
+  action: string,
+  { ref, from, node }: { readonly ref: string; readonly from: BackupSourceRequest; readonly node?: string | undefined },
+): Promise<{ readonly source: BackupSource; readonly snapshots: readonly Snapshot[]; readonly volume?: Volume }> {
+  requireStackAccess(deps, actor, action, undefined);
+  const world = deps.backend.world();
+  const volume = [...world.state.volume.values()].find(({ id, name }) => id === ref || name === ref);
+  const source = resolveBackupSource(world.state, volume?.name ?? ref, from);
+  const snapshots = await deps.backend.sourceSnapshots(source, readerNodeOf(world, source.volume, volume, node).id);
+  return { source, snapshots, ...(volume && { volume }) };
+}
+
+/** Refuses a mistyped source before a volume is created for it. */
+function checkHasSnapshot({ volume, repository }: BackupSource, snapshots: readonly Snapshot[], wanted: string): void {
+  if (snapshots.some(({ id }) => wanted === "latest" || isSameSnapshot(id, wanted))) return;
+  throw new DavitError(
+    "not_found",
+    `${repository} has no backup ${wanted === "latest" ? "" : `${wanted} `}of ${volume}`,
+    {
+      hint: `see them: davit volume snapshots ${volume} --from ${repository}`,
+    },
+  );
+}
+
+function readerNodeOf(world: World, name: string, volume: Volume | undefined, nodeRef: string | undefined): Node {
+  if (nodeRef !== undefined) return findByNameOrId("node", world.state.node.values(), nodeRef);
+  const node = chooseReaderNode(world, volume?.id);
+  if (node !== undefined) return node;
+  throw new DavitError("unavailable", `list the backups of ${name}: no node answers`, { hint: "see davit node ls" });
+}
+
+function snapshotView({ atMs, ...rest }: Snapshot): SnapshotView {
+  return { ...rest, at: iso(atMs) };
 }
 
 /**
@@ -89,8 +139,11 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
   const failures = Object.entries(failuresByKind).map(([kind, { atMs, message }]) => {
     return { kind: kind as BackupRun["kind"], at: iso(atMs), message };
   });
+  const obstacles = backupObstacles(state, volume);
   return {
     ...optionalField("repository", repositoryOf(volume, record)),
+    ...(obstacles.length === 0 ? {} : { obstacles }),
+    ...optionalField("warnings", repositoryOf(volume, record) === undefined ? undefined : lastBackup?.warnings),
     ...(lastBackup === undefined
       ? {}
       : { lastAt: iso(lastBackup.atMs), snapshot: lastBackup.snapshot, bytes: lastBackup.bytes }),

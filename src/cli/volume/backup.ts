@@ -2,7 +2,7 @@
 // backups, and restore one.
 
 import { buildCommand } from "@stricli/core";
-import type { SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
+import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
 import { DAMAGE_ADVICE, isCurrentFailure, isRepositoryDamage } from "../../core/facts/volume-backups.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, askConfirmation, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
@@ -10,7 +10,7 @@ import { parseDuration } from "../durations.ts";
 import { waitForChange } from "../poll.ts";
 import { nodeNames, oneRef, volumeNames } from "../refs.ts";
 import { truncate, renderTable } from "../render/table.ts";
-import { formatAge } from "../render/units.ts";
+import { formatAge, formatBytes } from "../render/units.ts";
 import { printOutcome, waitForTransfer } from "./data.ts";
 import { WAIT_FLAGS } from "../wait.ts";
 
@@ -30,8 +30,65 @@ const NODE_FLAG = {
   proposeCompletions: nodeNames,
 } as const;
 
+const TEXT_FLAG = { kind: "parsed", parse: String, optional: true } as const;
+const SOURCE_FLAGS = {
+  from: { ...TEXT_FLAG, brief: "read this repository; the volume need not exist", placeholder: "PLACE" },
+  fromVolume: { ...TEXT_FLAG, brief: "read the backups that were made under this volume name", placeholder: "NAME" },
+  passwordSecret: { ...TEXT_FLAG, brief: "secret with the repository's password", placeholder: "SECRET" },
+  sshKey: { ...TEXT_FLAG, brief: "secret with the private key for an SFTP server", placeholder: "SECRET" },
+  secretEnv: {
+    kind: "parsed",
+    parse: parseSecretVariable,
+    optional: true,
+    variadic: true,
+    brief: "variable for restic, with the name of its secret",
+    placeholder: "VARIABLE=SECRET",
+  },
+} as const;
+
+type SourceFlags = {
+  readonly from?: string;
+  readonly fromVolume?: string;
+  readonly passwordSecret?: string;
+  readonly sshKey?: string;
+  readonly secretEnv?: readonly (readonly [string, string])[];
+};
+
+function parseSecretVariable(text: string): readonly [string, string] {
+  const [, variable, secret] = /^([^=]+)=(.+)$/.exec(text) ?? [];
+  if (variable === undefined || secret === undefined) throw new Error("write VARIABLE=SECRET");
+  return [variable, secret];
+}
+
+/** Returns undefined if the flags name no source. */
+function sourceOf({
+  from,
+  fromVolume,
+  passwordSecret,
+  sshKey,
+  secretEnv = [],
+}: SourceFlags): BackupSourceRequest | undefined {
+  const source = {
+    ...(from === undefined ? {} : { repository: from }),
+    ...(fromVolume === undefined ? {} : { volume: fromVolume }),
+    ...(passwordSecret === undefined ? {} : { password: passwordSecret }),
+    ...(sshKey === undefined ? {} : { sshKey }),
+    ...(secretEnv.length === 0 ? {} : { secretEnv: Object.fromEntries(secretEnv) }),
+  };
+  return Object.keys(source).length === 0 ? undefined : source;
+}
+
+/** Returns an error handler that points to --from, with which a command also works for a removed volume. */
+function suggestFrom(command: string): (error: unknown) => never {
+  return (error) => {
+    if (!(error instanceof DavitError) || error.code !== "not_found") throw error;
+    const hints = [error.hint, `for the backups of a removed volume: davit volume ${command} --from PLACE`];
+    throw new DavitError(error.code, error.message, { hint: hints.filter(Boolean).join("; "), cause: error });
+  };
+}
+
 type BackupWaitFlags = { readonly detach: boolean; readonly timeout: number };
-type BackupFlags = BackupWaitFlags & { readonly to?: string; readonly verify: boolean };
+type BackupFlags = BackupWaitFlags & { readonly to?: string; readonly verify: boolean; readonly force: boolean };
 
 /** davit volume backup VOLUME */
 export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
@@ -57,27 +114,35 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
           "verify the newest backup instead: restore it beside the volume, compare them, and delete the restored data",
         default: false,
       },
+      force: {
+        kind: "boolean",
+        brief: "also if the volume is empty, or new to a repository that has backups; keep may then remove those",
+        default: false,
+      },
       ...BACKUP_WAIT_FLAGS,
     },
   },
-  async func({ to, verify, ...flags }, ref) {
+  async func({ to, verify, force, ...flags }, ref) {
+    if (verify && force) throw new DavitError("invalid_input", "--force has no meaning with --verify");
+    const body = { ...(to === undefined ? {} : { repository: to }), ...(force ? { force } : {}) };
     const client = await this.client();
     const requested = verify
       ? await client("POST /v1/volumes/{ref}/backup/verify", { ref })
-      : await client("POST /v1/volumes/{ref}/backup", { ref, body: to === undefined ? {} : { repository: to } });
+      : await client("POST /v1/volumes/{ref}/backup", { ref, body });
     if (await waitForRun(this, ref, requested, flags))
       await printOutcome(this, (await client("GET /v1/volumes/{ref}", { ref })).id);
   },
 });
 
-type RestoreFlags = BackupWaitFlags & { readonly snapshot?: string; readonly node?: string; readonly yes: boolean };
+type RestoreFlags = BackupWaitFlags &
+  SourceFlags & { readonly snapshot?: string; readonly node?: string; readonly yes: boolean };
 
 /** davit volume restore VOLUME */
 export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
   docs: {
     brief: "replace the data of a volume with a backup",
     fullDescription:
-      "The backup is copied beside the volume while its services run. Then they stop, and start again with the restored data. If the node of a volume is lost, --node starts its services on another node, from the backup.",
+      "The backup is copied beside the volume while its services run. Then they stop, and start again with the restored data. If the node of a volume is lost, --node starts its services on another node, from the backup. With --from it also works before the stack is deployed: davit volume restore shop_data --from n2:/srv/backups --node n1.",
   },
   parameters: {
     positional: VOLUME_ARGUMENT,
@@ -90,6 +155,7 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
         placeholder: "ID",
       },
       node: { ...NODE_FLAG, brief: "node to restore it to (default: the volume's current node)" },
+      ...SOURCE_FLAGS,
       yes: { kind: "boolean", brief: "do not ask", default: false },
       ...BACKUP_WAIT_FLAGS,
     },
@@ -106,8 +172,14 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
     )
       return printInfo(this, "nothing was changed");
     const client = await this.client();
-    const body = { ...(snapshot === undefined ? {} : { snapshot }), ...(node === undefined ? {} : { node }) };
-    const requested = await client("POST /v1/volumes/{ref}/restore", { ref, body });
+    const from = sourceOf(flags);
+    const body = {
+      ...(snapshot === undefined ? {} : { snapshot }),
+      ...(node === undefined ? {} : { node }),
+      ...(from && { from }),
+    };
+    const request = client("POST /v1/volumes/{ref}/restore", { ref, body });
+    const requested = await (from === undefined ? request.catch(suggestFrom(`restore ${ref}`)) : request);
     if (!(await waitForRun(this, ref, requested, flags))) return;
     const volume = await client("GET /v1/volumes/{ref}", { ref });
     await printRestoredSnapshot(this, volume.id);
@@ -116,26 +188,54 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
 });
 
 /** davit volume snapshots [VOLUME] */
-export const volumeSnapshots = buildCommand<{ readonly json: boolean }, [string?], CliContext>({
+export const volumeSnapshots = buildCommand<
+  SourceFlags & { readonly json: boolean; readonly node?: string },
+  [string?],
+  CliContext
+>({
   docs: { brief: "list the backups of a volume, or of all volumes" },
   parameters: {
     positional: {
       kind: "tuple",
       parameters: [{ ...VOLUME_ARGUMENT.parameters[0], optional: true }],
     },
-    flags: { json: JSON_FLAG },
+    flags: {
+      ...SOURCE_FLAGS,
+      node: { ...NODE_FLAG, brief: "node that reads the repository (default: the volume's node)" },
+      json: JSON_FLAG,
+    },
   },
-  async func({ json }, ref) {
+  async func({ json, node, ...flags }, ref) {
     const client = await this.client();
+    const from = sourceOf(flags);
+    const reader = node === undefined ? {} : { node };
+    if (from !== undefined) {
+      const volume = from.volume ?? ref;
+      if (volume === undefined)
+        throw new DavitError(
+          "invalid_input",
+          "cannot list the backups: each volume has its own folder in a repository",
+          {
+            hint: "name the volume: davit volume snapshots VOLUME --from PLACE",
+          },
+        );
+      const body = { from, ...reader };
+      const found = await client("POST /v1/volumes/{ref}/snapshots/search", { ref: ref ?? volume, body });
+      return printSnapshots(
+        this,
+        found.map((snapshot) => ({ volume, ...snapshot })),
+        json,
+      );
+    }
     const volumes =
       ref === undefined
         ? (await client("GET /v1/volumes")).filter(({ backup }) => backup?.lastAt !== undefined)
-        : [await client("GET /v1/volumes/{ref}", { ref })];
+        : [await client("GET /v1/volumes/{ref}", { ref }).catch(suggestFrom(`snapshots ${ref}`))];
     const snapshots: NamedSnapshot[] = [];
     const errors: DavitError[] = [];
     for (const { id, name } of volumes) {
       try {
-        for (const snapshot of await client("GET /v1/volumes/{ref}/snapshots", { ref: id }))
+        for (const snapshot of await client("GET /v1/volumes/{ref}/snapshots", { ref: id, ...reader }))
           snapshots.push({ volume: name, ...snapshot });
       } catch (error) {
         if (!(error instanceof DavitError)) throw error;
@@ -155,15 +255,19 @@ type NamedSnapshot = SnapshotView & { readonly volume: string };
 function printSnapshots(context: CliContext, snapshots: readonly NamedSnapshot[], json: boolean): void {
   if (json) return printJson(context, snapshots);
   if (snapshots.length === 0)
-    return printResult(context, "there are no backups yet: make one with davit volume backup VOLUME");
+    return printResult(
+      context,
+      "there are no backups yet: make one with davit volume backup VOLUME, or look in a repository with --from PLACE",
+    );
   const nowMs = context.nowMs();
-  const tableRows = snapshots.map(({ volume, id, at, isIncomplete }) => [
+  const tableRows = snapshots.map(({ volume, id, at, bytes, isIncomplete }) => [
     volume,
     id,
     at.replace(/\.\d+Z$/, "Z"),
+    bytes === undefined ? "-" : formatBytes(bytes),
     `${formatAge(at, nowMs)} ago${isIncomplete === true ? " (incomplete)" : ""}`,
   ]);
-  printResult(context, renderTable(["VOLUME", "ID", "MADE AT", "AGE"], tableRows));
+  printResult(context, renderTable(["VOLUME", "ID", "MADE AT", "SIZE", "AGE"], tableRows));
 }
 
 /** Prints which snapshot a restore has used, by reading the volume's last restore event. */
@@ -212,11 +316,11 @@ async function waitForRun(
 
 /** Formats a table cell with the age of the last backup and any problem. */
 export function renderBackup(backup: VolumeBackupView, nowMs: number): string {
-  const { lastAt, failures = [], run } = backup;
+  const { lastAt, failures = [], obstacles: [obstacle] = [], warnings: [warning] = [], run } = backup;
   const failure = failures.find((candidate) => isCurrentFailure(candidate, backup));
   const age = lastAt === undefined ? "never" : `${formatAge(lastAt, nowMs)} ago`;
   if (run?.isOverdue === true) return `${age}, overdue: ${run.message ?? "the next backup is waiting"}`;
-  return failure === undefined
-    ? age
-    : `${age}, ${failure.kind} failed: ${truncate(failure.message, MAX_MESSAGE_COLUMNS)}`;
+  if (obstacle !== undefined) return `${age}, cannot work: ${truncate(obstacle, MAX_MESSAGE_COLUMNS)}`;
+  if (failure !== undefined) return `${age}, ${failure.kind} failed: ${truncate(failure.message, MAX_MESSAGE_COLUMNS)}`;
+  return warning === undefined ? age : `${age}, warning: ${truncate(warning, MAX_MESSAGE_COLUMNS)}`;
 }

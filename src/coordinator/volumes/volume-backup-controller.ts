@@ -1,6 +1,12 @@
 // Creates, verifies and restores volume backups. Each run is derived from the state and can safely be interrupted and
 // repeated, so it continues after a coordinator restart.
 
+import { backupHooksOf } from "../../core/commands/volumes/backup-hooks.ts";
+import {
+  claimRepository,
+  foreignBackupsRefusal,
+  ownsRepository,
+} from "../../core/commands/volumes/backup-ownership.ts";
 import {
   repositoryAccess,
   backupSecrets,
@@ -9,7 +15,9 @@ import {
 } from "../../core/commands/volumes/backup-secrets.ts";
 import type { CommandContext } from "../../core/commands/command.ts";
 import {
+  outdatedNodeOf,
   readStages,
+  routeToRepository,
   repositoryStage,
   type BackupStage,
   nextDueMs,
@@ -30,10 +38,12 @@ import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts
 import type { NodeId, VolumeId } from "../../core/model/ids.ts";
 import type { Volume } from "../../core/model/records.ts";
 import type { SecretValue } from "../../core/model/secret.ts";
-import type { BackupRun } from "../../core/model/volume-backup.ts";
+import type { BackupRun, BackupSource, FailedBackups, Snapshot } from "../../core/model/volume-backup.ts";
+import type { State } from "../../core/model/world.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
-import type { BackupTarget, ResticClient, Snapshot } from "./restic-client.ts";
+import type { BackupTarget } from "./repository-client.ts";
+import type { ResticClient } from "./restic-client.ts";
 
 /** Maximum time between schedule checks. It applies even if the next run is far away, because the clock may jump. */
 const CHECK_INTERVAL_MS = 30_000;
@@ -46,6 +56,13 @@ const PERMANENT_ERRORS: ReadonlySet<ErrorCode> = new Set([
   "not_supported",
   "in_use",
 ]);
+
+/** Names the working directory on a node for listings that belong to no volume. */
+const NO_VOLUME_ID = "listings";
+
+type ReadyStage = Extract<BackupStage, { kind: "proceed" }>;
+/** `repositoryText` is the repository as the user wrote it. */
+type Target = BackupTarget & { readonly repositoryText: string };
 
 export type VolumeBackupControllerInput = {
   readonly commandContext: () => CommandContext;
@@ -78,7 +95,15 @@ export class VolumeBackupController extends Controller {
     const { hosts } = this.#input;
     const stage = repositoryStage(worldOf(queue.state), backupOf(queue.state, volumeId), nodeId, "read");
     if (stage.kind !== "proceed") throw new DavitError("unavailable", `list the backups: ${stage.reason}`);
-    return await hosts.snapshots(await this.#readTargetOf(stage));
+    return await hosts.snapshots(await this.#readTargetOf(stage), { withSizes: true });
+  }
+
+  /** Like `snapshots`, for backups whose volume need not exist. */
+  async sourceSnapshots(source: BackupSource, nodeId: NodeId): Promise<readonly Snapshot[]> {
+    const { queue, worldOf } = this.context;
+    const route = routeToRepository(worldOf(queue.state), nodeId, source.repository);
+    if (route.kind !== "proceed") throw new DavitError("unavailable", `list the backups: ${route.reason}`);
+    return await this.#input.hosts.snapshots(this.#sourceTarget(source, route, NO_VOLUME_ID), { withSizes: true });
   }
 
   /**
@@ -113,53 +138,73 @@ export class VolumeBackupController extends Controller {
     }
   }
 
-  /**
-   * Runs a verification, a restore or a backup. In the record, `last` is the latest backup, and `used` describes the
-   * repository that it was written to.
-   */
-  async #execute(run: BackupRun, stage: Extract<BackupStage, { kind: "proceed" }>): Promise<void> {
+  async #execute(run: BackupRun, stage: ReadyStage): Promise<void> {
     const { queue, clock, worldOf } = this.context;
+    const { hosts, commandContext } = this.#input;
+    const { id, name } = stage.volume;
+    if (run.kind === "backup") return await this.#backUp(run, stage);
+    const target = await this.#readTargetOf(stage, run.source);
+    if (run.kind === "verify") {
+      const verified = await hosts.verify(target);
+      await queue.commit(recordVerification({ id, runId: run.id, nowMs: clock.nowMs(), ...verified }));
+      return;
+    }
+    const snapshot = await hosts.restore(target, name, run.snapshot ?? "latest");
+    const repository = target.name === name ? target.repositoryText : undefined;
+    const staged = { id, runId: run.id, nowMs: clock.nowMs(), snapshot, repository };
+    const isConnected = (nodeId: NodeId): boolean => worldOf(queue.state).presence.get(nodeId) === "ready";
+    await queue.commit(recordRestoreStaged(staged, { isConnected, worldOf }, commandContext()));
+  }
+
+  /** In the record, `last` is the latest backup, and `used` describes the repository that it was written to. */
+  async #backUp(run: BackupRun, stage: ReadyStage): Promise<void> {
+    const { queue, clock } = this.context;
     const { hosts, commandContext, newPassword } = this.#input;
     const { volume } = stage;
-    const record = backupOf(queue.state, volume.id);
-    if (run.kind === "backup" && volume.backup?.password === undefined) {
+    if (volume.backup?.password === undefined) {
       const value = newPassword(PASSWORD_SECRET);
       await queue.commit((state) => ensureDefaultPassword(state, value, commandContext()));
     }
-    const target = run.kind === "backup" ? this.#targetOf(stage) : await this.#readTargetOf(stage);
-    const runEnd = (): { id: VolumeId; runId: BackupRun["id"]; nowMs: number } => {
-      return { id: volume.id, runId: run.id, nowMs: clock.nowMs() };
-    };
-    const bytes = record.last?.bytes ?? 0;
-    if (run.kind === "verify") {
-      const verified = await hosts.verify(target, bytes);
-      await queue.commit(recordVerification({ ...runEnd(), ...verified }));
-    } else if (run.kind === "restore") {
-      const snapshot = await hosts.restore(target, run.snapshot ?? "latest", bytes);
-      const isConnected = (id: NodeId): boolean => worldOf(queue.state).presence.get(id) === "ready";
-      await queue.commit(recordRestoreStaged({ ...runEnd(), snapshot }, { isConnected, worldOf }, commandContext()));
-    } else {
-      const repository = repositoryOf(volume, record) ?? "";
-      const isNew = record.used?.repository !== repository;
-      const outcome = await hosts.backUp(target, {
-        ...optionsOf(volume),
-        ...(isNew ? { newFormat: await hosts.newFormat([...queue.state.node.values()]) } : {}),
-      });
-      const descriptionParts = [
-        `${formatMebibytes(outcome.addedBytes)} of ${formatMebibytes(outcome.bytes)} were new`,
-        outcome.note,
-      ];
-      const summary = descriptionParts.filter((text) => text !== "").join("; ");
-      const used = repositoryAccess(repository, volume);
-      await queue.commit(recordBackup({ ...runEnd(), ...outcome, usedSettings: used, description: summary }));
-    }
+    const { used, last } = backupOf(queue.state, volume.id);
+    const firstTarget = this.#targetOf(stage);
+    const { repositoryText } = firstTarget;
+    if (used?.repository !== repositoryText) await hosts.create(firstTarget, [...queue.state.node.values()]);
+    const existingBytes = await this.#claim(volume, firstTarget);
+    const outcome = await hosts.backUp(this.#targetOf(stage), {
+      hooks: backupHooksOf(queue.state, volume),
+      keep: { ...volume.backup?.keep },
+      refuseIfEmpty: run.isForced !== true && (existingBytes ?? last?.bytes ?? 0) > 0,
+    });
+    const summary = `${formatMebibytes(outcome.addedBytes)} of ${formatMebibytes(outcome.bytes)} were new`;
+    const description = [summary, ...outcome.notes].join("; ");
+    const usedSettings = repositoryAccess(repositoryText, volume);
+    const finished = { id: volume.id, runId: run.id, nowMs: clock.nowMs() };
+    await queue.commit(recordBackup({ ...finished, ...outcome, usedSettings, description }));
+  }
+
+  /**
+   * Before a volume's first backup to a repository, rejects with `conflict` if the backups there are another volume's.
+   * Returns the size of the newest of them, or Infinity if that is not known.
+   */
+  async #claim({ id, name }: Volume, target: Target): Promise<number | undefined> {
+    const { queue } = this.context;
+    const { repositoryText: repository } = target;
+    const before = backupOf(queue.state, id);
+    if (before.used?.repository === repository && ownsRepository(before, repository)) return undefined;
+    const complete = (await this.#input.hosts.snapshots(target)).filter(({ isIncomplete }) => isIncomplete !== true);
+    const refusal = foreignBackupsRefusal(before, { volume: name, repository }, complete);
+    if (refusal !== undefined) throw new DavitError("conflict", refusal);
+    const newest = complete.at(-1);
+    await queue.commit(claimRepository(id, repository, newest?.id));
+    return newest === undefined ? 0 : (newest.bytes ?? Infinity);
   }
 
   /**
    * Returns the repository to read from. After a configuration change there may be two candidates; the first one that
    * has backups is used.
    */
-  async #readTargetOf(stage: Extract<BackupStage, { kind: "proceed" }>): Promise<BackupTarget> {
+  async #readTargetOf(stage: ReadyStage, source?: BackupSource): Promise<Target> {
+    if (source !== undefined) return this.#sourceTarget(source, stage, stage.volume.id);
     const { queue, worldOf } = this.context;
     const volume = queue.state.volume.get(stage.volume.id) ?? stage.volume;
     const candidates = readStages(worldOf(queue.state), backupOf(queue.state, volume.id), stage.node.id, volume);
@@ -178,26 +223,35 @@ export class VolumeBackupController extends Controller {
     throw new DavitError("unavailable", reasons.join("; "));
   }
 
-  #targetOf({ node, volume, repository, repositoryNode }: Extract<BackupStage, { kind: "proceed" }>): BackupTarget {
-    const { queue } = this.context;
-    const { unseal } = this.#input;
-    const record = backupOf(queue.state, volume.id);
-    const { last, unmarked = [] } = record;
-    const failedBackups = { lastGood: last?.snapshot, span: failedSpanOf(record, volume.createdAtMs), unmarked };
+  #targetOf({ volume, ...route }: ReadyStage): Target {
+    const record = backupOf(this.context.queue.state, volume.id);
+    const access = repositoryAccess(repositoryOf(volume, record) ?? "", volume);
+    return this.#sourceTarget({ ...access, volume: volume.name }, route, volume.id);
+  }
+
+  #sourceTarget(source: BackupSource, route: Omit<ReadyStage, "volume">, volumeId: string): Target {
+    const { state } = this.context.queue;
+    const { node, repository, repositoryNode } = route;
     return {
       node,
-      volume,
+      volumeId,
+      name: source.volume,
       repository,
+      repositoryText: source.repository,
       repositoryNode,
-      failedBackups,
-      secrets: backupSecrets(queue.state, volume, unseal),
+      failedBackups: failedBackupsOf(state, source.volume),
+      hasOldAgent: outdatedNodeOf(state, route) !== undefined,
+      secrets: backupSecrets(state, { name: source.volume, backup: source }, this.#input.unseal),
     };
   }
 }
 
-function optionsOf({ backup }: Volume): Parameters<ResticClient["backUp"]>[1] {
-  const { keep = {}, service, before, after } = backup ?? {};
-  return { service, before, after, keep: Object.entries(keep).map(([name, count]) => `--keep-${name}=${count}`) };
+function failedBackupsOf(state: State, name: string): FailedBackups {
+  const volume = [...state.volume.values()].find((candidate) => candidate.name === name);
+  if (volume === undefined) return { unmarked: [] };
+  const record = backupOf(state, volume.id);
+  const { last, inheritedSnapshot, unmarked = [] } = record;
+  return { lastGood: inheritedSnapshot ?? last?.snapshot, span: failedSpanOf(record, volume.createdAtMs), unmarked };
 }
 
 function formatMebibytes(bytes: number): string {

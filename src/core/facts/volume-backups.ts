@@ -23,7 +23,7 @@ export function isRepositoryDamage(message: string): boolean {
 
 /** Returns the period in which backups have failed since the last successful one. Version 0.2.0 stored only its end. */
 export function failedSpanOf({ failedSpan, failed, last }: VolumeBackup, createdAtMs: number): TimeSpan | undefined {
-  if (failedSpan !== undefined || failed?.backup === undefined) return failedSpan;
+  if (failedSpan !== undefined || failed?.backup === undefined || failed.backup.madeNoSnapshot) return failedSpan;
   return { fromMs: last?.atMs ?? createdAtMs, untilMs: failed.backup.atMs };
 }
 
@@ -67,4 +67,13 @@ export function withoutExpiredFailure(record: VolumeBackup, nowMs: number): Volu
   if (restore === undefined || isRepositoryDamage(restore.message)) return record;
   if (nowMs - restore.atMs < FAILED_RESTORE_RETENTION_MS) return record;
   return Object.keys(others).length === 0 ? rest : { ...rest, failed: others };
+}
+
+/** Compares snapshot IDs, either of which may be abbreviated. */
+export function isSameSnapshot(a: string, b: string): boolean {
+  return a.startsWith(b) || b.startsWith(a);
+}
+
+export function emptyVolumeRefusal(volume: string): string {
+  return `the volume is empty, but its last backup is not, and empty backups could push that one out. To get the data back: davit volume restore ${volume}. To back up the empty volume: davit volume backup ${volume} --force`;
 }

@@ -379,7 +379,10 @@ export type Volume = VolumeSpec & {
   readonly replacedIn?: string;
   /** Set if the volume belongs to a preview: the time at which it is deleted. */
   readonly expiresAtMs?: WallMs;
-  /** Set if a node reported the volume after a restore from an older state. The stack that declares it becomes its owner. */
+  /**
+   * Set if a node reported the volume after a restore from an older state, or if it was restored from a backup before
+   * its stack was deployed. The stack that declares it becomes its owner.
+   */
   readonly isUnclaimed?: true;
   readonly id: VolumeId;
   readonly index: number;

@@ -9,6 +9,22 @@ export const SSH_KEY_VARIABLE = "DAVIT_SSH_KEY";
 
 export type BackupOperation = "backup" | "verify" | "restore";
 
+/** The backups of a volume in a repository, and the secrets that open them. The volume need not exist. */
+export type BackupSource = Pick<BackupSpec, "repository" | "secretEnv" | "sshKey"> & {
+  /** The name of the volume that the backups were made of. */
+  readonly volume: string;
+  readonly password: string;
+};
+
+export type Snapshot = {
+  readonly id: string;
+  readonly atMs: number;
+  /** The total size of its files. Absent if it was not requested or could not be measured in time. */
+  readonly bytes?: number;
+  /** True if the snapshot is from a failed backup and lacks files that could not be read. */
+  readonly isIncomplete?: true;
+};
+
 /** A pending or running operation. It is stored until it has finished, so that a restarted coordinator repeats it. */
 export type BackupRun = {
   readonly id: Id<"backupRun">;
@@ -19,6 +35,10 @@ export type BackupRun = {
   readonly nodeId?: NodeId;
   /** For a restore: the id of the backup, or "latest". */
   readonly snapshot?: string;
+  /** For a restore: the backups to read instead of the volume's own. */
+  readonly source?: BackupSource;
+  /** For a backup: the user has agreed that a new or empty volume displaces the existing backups. */
+  readonly isForced?: true;
   /** The number of failed attempts. `message` is the last error, or the reason for waiting. */
   readonly failures?: number;
   readonly message?: string;
@@ -28,6 +48,9 @@ export type BackupRun = {
 
 /** The next run time of a schedule. `atMs` is absent if the schedule has no further runs. */
 export type NextScheduledRun = { readonly schedule: string; readonly atMs?: number };
+
+/** `madeNoSnapshot` is set for a backup that failed before it began to write to the repository. */
+type RunFailure = { readonly atMs: number; readonly message: string; readonly madeNoSnapshot?: true };
 
 export type TimeSpan = { readonly fromMs: number; readonly untilMs: number };
 
@@ -55,8 +78,19 @@ export type VolumeBackup = {
    */
   readonly used?: Pick<BackupSpec, "repository" | "secretEnv" | "sshKey"> & { readonly password: string };
   readonly run?: BackupRun;
-  /** The last successful backup. */
-  readonly last?: { readonly atMs: number; readonly snapshot: string; readonly bytes: number };
+  /** The repositories whose backups are earlier states of the volume's current data. */
+  readonly ownRepositories?: readonly string[];
+  /** The newest snapshot that the repository had before the volume's first backup there. */
+  readonly inheritedSnapshot?: string;
+  /** The transfer that activates a restored backup, and the repository that the backup is from. */
+  readonly stagedRestore?: { readonly transferId: string; readonly repository: string };
+  /** The last successful backup. `warnings` name the parts of the settings that had no effect. */
+  readonly last?: {
+    readonly atMs: number;
+    readonly snapshot: string;
+    readonly bytes: number;
+    readonly warnings?: readonly string[];
+  };
   /**
    * The period in which backups have failed since `last`: from the start of the first failed attempt to the end of the
    * last.
@@ -70,7 +104,7 @@ export type VolumeBackup = {
   /** The last successful test restore. */
   readonly verified?: { readonly atMs: number; readonly files: number; readonly bytes: number };
   /** The error of each operation whose last run failed. */
-  readonly failed?: Readonly<Partial<Record<BackupOperation, { readonly atMs: number; readonly message: string }>>>;
+  readonly failed?: Readonly<Partial<Record<BackupOperation, RunFailure>>>;
   /** The next scheduled backup and verification. */
   readonly due?: Readonly<Partial<Record<"backup" | "verify", NextScheduledRun>>>;
 };

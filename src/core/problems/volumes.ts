@@ -18,6 +18,7 @@ export function volumeProblems(volume: VolumeView, ageMsOf: AgeOf): readonly Clu
     unplacedReplicaProblem(volume),
     moveProblem(volume),
     replicaProblem(volume),
+    ...backupSettingsProblems(volume),
     ...backupProblems(volume),
   ]
     .filter((details) => details !== undefined)
@@ -125,11 +126,23 @@ function replicaProblem({ copy: replica }: VolumeView): ProblemDetails | undefin
 
 function backupRemedy(name: string, operation: keyof typeof OPERATION_NOUNS, message: string): string {
   if (isRepositoryDamage(message)) return `The repository is damaged, and ${DAMAGE_ADVICE}.`;
+  if (message.includes("--force")) return "The existing backups are unchanged. Run one of these commands.";
   if (operation === "backup" && message.includes("unable to open config file"))
     return `The repository cannot be opened, and davit does not create it again. Make it reachable, then run davit volume backup ${name}. To start a new one, name another path in x-davit.backup.repository or with --to.`;
   if (operation === "restore")
     return "The data of the volume is unchanged. To keep it, do nothing: this warning ends with the next backup, or after a day. To replace it, remove the cause and repeat davit volume restore.";
   return `Remove the cause, then run davit volume backup ${operation === "verify" ? "--verify " : ""}${name}.`;
+}
+
+function backupSettingsProblems({ name, backup }: VolumeView): readonly ProblemDetails[] {
+  const { obstacles, warnings } = backup ?? {};
+  const common = { severity: "warning", remedy: `Remove the cause, then run davit volume backup ${name}.` } as const;
+  if (obstacles !== undefined)
+    return [{ ...common, kind: "volume_backup_blocked", summary: "cannot be backed up", reason: obstacles.join("; ") }];
+  if (warnings === undefined) return [];
+  return [
+    { ...common, kind: "volume_backup_degraded", summary: "was backed up with a warning", reason: warnings.join("; ") },
+  ];
 }
 
 function backupProblems({ name, backup }: VolumeView): readonly ProblemDetails[] {

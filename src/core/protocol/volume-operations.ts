@@ -3,10 +3,11 @@
 // input frame holds the request as JSON, and the exit frame holds the outcome.
 
 import type { ErrorCode } from "../model/errors.ts";
+import type { BackupOperations } from "./backup-calls.ts";
 import type { TransferOperations } from "./volume-transfer-calls.ts";
 
 /** Maps the name of each operation to its `request` and `result`. */
-type Operations = TransferOperations;
+type Operations = BackupOperations & TransferOperations;
 
 export type VolumeOperationName = keyof Operations;
 export type VolumeRequest<Name extends VolumeOperationName> = Operations[Name]["request"];

@@ -1,20 +1,31 @@
-// Tests backups and trial restores with the real scripts. A small fake restic prints errors in the formats of restic
-// 0.14 and 0.18.
+// Tests backups, restores and verifications from the coordinator's client down to the agent's operations. A small fake
+// restic prints in the formats of restic 0.12 to 0.18.
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeEach, expect, test } from "vitest";
-import { type BackupTarget, createResticClient } from "../../../src/coordinator/volumes/restic-client.ts";
-import { localHosts, LocalNode, VOLUME } from "./local-hosts.ts";
+import type { BackupTarget } from "../../../src/coordinator/volumes/repository-client.ts";
+import { installRestic, newestCommonFormat } from "../../../src/coordinator/volumes/restic-installation.ts";
+import type { BackupHooks } from "../../../src/core/protocol/backup-calls.ts";
+import type { HostCommands } from "../../../src/ports/host-shell.ts";
+import { storeRepository } from "../../../workers/agent/volumes/backup/remote-init.ts";
+import { LocalNode } from "./local-hosts.ts";
+import { localRestic } from "./local-restic.ts";
 
 const host = new LocalNode("n1");
-const restic = createResticClient(localHosts(host));
+const restic = localRestic(
+  host,
+  ["other_app", "shop_db"].map((id) => ({ id, name: id, state: "running", labels: { "davit.service": id } })),
+);
 const place: BackupTarget = {
   node: host.node,
-  volume: VOLUME,
-  repository: { kind: "directory", path: "/mnt" },
+  volumeId: "v1",
+  name: "data",
+  repository: { kind: "directory", path: "/no-such-folder" },
   secrets: {},
 };
+const oldPlace = { ...place, hasOldAgent: true };
+const OPTIONS = { keep: { last: 1 }, hooks: { services: [] }, refuseIfEmpty: true };
 const DATA = "volumes/data/_data";
 
 /**
@@ -22,18 +33,24 @@ const DATA = "volumes/data/_data";
  * failures.
  */
 const RESTIC = `#!/bin/bash
-shift 7
-for last; do :; done
 cd ${host.root}
+[ $1 != version ] || { echo "restic $(cat version) compiled with go1.19"; exit; }
+shift 5; [ $1 != -o ] || shift 2
+for last; do :; done
+[ $1 != init ] || [ -e password ] || printf %s "$RESTIC_PASSWORD" >password
+[ ! -e password ] || printf %s "$RESTIC_PASSWORD" | cmp -s - password || { echo "Fatal: wrong password or no key found" >&2; exit 1; }
 case $1 in
   backup) id=0000000$(ls repo | wc -l); mkdir repo/$id; cp -a ${DATA} repo/$id; date -u +%FT%T.%NZ >repo/$id/time
     (cd ${DATA}; sh ${host.root}/during-backup)
-    echo '{"message_type":"summary","snapshot_id":"'$id'","total_bytes_processed":1,"data_added":1}'
+    echo '{"message_type":"summary","snapshot_id":"'$id'","total_bytes_processed":'$(find repo/$id/_data -type f -size +0 | wc -l)',"data_added":1}'
     [ ! -s errors ] || { cat errors >&2; exit 3; } ;;
   tag) [ ! -e locked ] || { echo "repository is locked" >&2; exit 1; }; echo '"'$3'"' >repo/$last/tags ;;
-  forget) touch forgot ;;
-  snapshots) for id in $(ls repo); do echo '{"short_id":"'$id'","time":"'$(cat repo/$id/time)'","tags":['$(cat repo/$id/tags 2>/dev/null)']}'; done | paste -sd, | sed 's/.*/[&]/' ;;
-  restore) cp -a repo/$2/_data $last; cd $last/_data; sh ${host.root}/after-restore ;;
+  forget) [ ! -e stale-lock -a ! -e locked ] || { echo "repository is already locked by PID 7 on n9" >&2; exit 1; }; touch forgot ;;
+  unlock) rm -f stale-lock ;;
+  stats) echo '{"total_size":'$(du -sb repo/$last/_data | cut -f1)'}' ;;
+  snapshots) while [ -e offline ]; do echo "Stat(<config/>) returned error, retrying after 1s: connection refused" >&2; done
+    echo "removing 1 old cache dirs from /var/lib/davit/restic"; for id in $(ls repo); do echo '{"short_id":"'$id'","time":"'$(cat repo/$id/time)'","tags":['$(cat repo/$id/tags 2>/dev/null)']}'; done | paste -sd, | sed 's/.*/[&]/' ;;
+  restore) echo "$@" >restore-args; cp -a repo/$2/_data $last; cd $last/_data; sh ${host.root}/after-restore ;;
 esac`;
 
 beforeEach(() => {
@@ -41,38 +58,48 @@ beforeEach(() => {
   host.program("restic", RESTIC);
   host.program("unshare", '#!/bin/sh\nshift 5\nexec restic "$@"\n');
   host.program("systemctl", "#!/bin/sh\n");
-  host.sh(`mkdir -p repo ${DATA}/{a,b}; touch during-backup after-restore; cd ${DATA}
+  host.sh(`mkdir -p repo ${DATA}/{a,b}; touch during-backup after-restore; echo 0.14.0 >version; cd ${DATA}
     head -c 1000 /dev/urandom > a/file; echo other > b/file; echo 1 > top; ln -s top link`);
 });
 afterAll(() => host.remove());
 
-function backUp(errors: readonly object[] = []): ReturnType<typeof restic.backUp> {
+function backUp(errors: readonly object[] = [], target = place): ReturnType<typeof restic.backUp> {
   const lines = errors.map((error) => `${JSON.stringify({ message_type: "error", during: "archival", ...error })}\n`);
   writeFileSync(join(host.root, "errors"), lines.join(""));
-  return restic.backUp(place, { keep: ["--keep-last=1"] });
+  return restic.backUp(target, OPTIONS);
 }
 
 const hasForgotten = (): boolean => host.sh("ls").includes("forgot");
 
 test.each([
-  ["0.14", { Op: "open", Path: "_data/top", Err: 13 }],
-  ["0.18", { message: "/v/_data/top: open _data/top: permission denied" }],
-])("with restic %s, a backup with many unreadable files fails, and no old backup is removed", async (_, error) => {
-  const errors = Array.from({ length: 2_000 }, (_unused, at) => ({ error, item: `/v/_data/no such file ${at}` }));
-  await expect(backUp(errors)).rejects.toThrow(/n1: no such file 0 \(permission denied\), .* and 1997 more/);
-  expect(hasForgotten()).toBe(false);
-});
+  ["0.14", { Op: "open", Path: "_data/top", Err: 13 }, place],
+  ["0.18", { message: "/v/_data/top: open _data/top: permission denied" }, place],
+  ["0.14 on an old agent", { Op: "open", Path: "_data/top", Err: 13 }, oldPlace],
+])(
+  "with restic %s, a backup with many unreadable files fails, and no old backup is removed",
+  async (_, error, target) => {
+    const errors = Array.from({ length: 2_000 }, (_unused, at) => ({ error, item: `/v/_data/no such file ${at}` }));
+    await expect(backUp(errors, target)).rejects.toThrow(/n1: no such file 0 \(permission denied\), .* and 1997 more/);
+    expect(hasForgotten()).toBe(false);
+  },
+);
 
-test("a volume backup succeeds even if files are deleted or replaced while it runs", async () => {
+test.each([
+  ["new", place],
+  ["old", oldPlace],
+])("on %s agents, a backup succeeds even if files are deleted or replaced while it runs", async (_, target) => {
   // The loop waits for the next tick of the kernel's clock.
-  host.sh(`echo 'touch old; until [ top -nt old ]; do rm top; touch top; done' > during-backup`);
-  await backUp([
-    { error: { Op: "lstat", Path: "_data/gone", Err: 2 }, item: "/v/_data/gone" },
-    { error: { message: "lstat _data/gone: no such file or directory" }, item: "/v/_data/gone" },
-    { error: {}, item: "_data/gone\nfor good" },
-    { error: {}, item: "_data/a/file/gone" },
-    { error: {}, item: "_data/top" },
-  ]);
+  host.sh(`echo 'touch -d "0.02 seconds" old; until [ top -nt old ]; do rm top; touch top; done' > during-backup`);
+  await backUp(
+    [
+      { error: { Op: "lstat", Path: "_data/gone", Err: 2 }, item: "/v/_data/gone" },
+      { error: { message: "lstat _data/gone: no such file or directory" }, item: "/v/_data/gone" },
+      { error: {}, item: "_data/gone\nfor good" },
+      { error: {}, item: "_data/a/file/gone" },
+      { error: {}, item: "_data/top" },
+    ],
+    target,
+  );
   expect(hasForgotten()).toBe(true);
 });
 
@@ -82,13 +109,13 @@ test("when restic reports an error without a reason for a file that still exists
 });
 
 test("a backup fails if restic reports missing files in a format that davit does not recognise", async () => {
-  await expect(backUp([{ message_type: "other" }])).rejects.toThrow("restic could not read all files");
+  await expect(backUp([{ message_type: "other" }])).rejects.toThrow("restic gave no names");
 });
 
 test("the snapshot of a failed backup is listed as incomplete, and can be restored only by its ID", async () => {
   const errors = [{ error: { Err: 5 }, item: "_data/top" }];
   const restored = async (snapshot: string): Promise<string> => {
-    await restic.restore(place, snapshot, 0);
+    await restic.restore(place, "data", snapshot);
     return host.sh("cat volumes/davit-incoming-v1/_data/top");
   };
   await expect(backUp(errors)).rejects.toThrow("top (input/output error)");
@@ -105,12 +132,12 @@ test("when a repository lock prevents marking a failed backup as incomplete, tha
   host.sh(`touch locked; rm forgot; echo 2 > ${DATA}/top`);
   await expect(backUp([{ error: { Err: 5 }, item: "_data/top" }])).rejects.toThrow("could not be marked");
   const afterFailure = { ...place, failedBackups: { lastGood, span: { fromMs: 0, untilMs: Infinity }, unmarked: [] } };
-  await restic.restore(afterFailure, "latest", 0);
+  await restic.restore(afterFailure, "data", "latest");
   expect(host.sh("cat volumes/davit-incoming-v1/_data/top; : >errors")).toBe("1");
-  const { unmarked = [] } = await restic.backUp(afterFailure, { keep: ["--keep-last=1"] });
+  const { unmarked = [] } = await restic.backUp(afterFailure, OPTIONS);
   expect([unmarked, hasForgotten()]).toEqual([["00000001"], false]);
   host.sh("rm locked");
-  await restic.backUp({ ...place, failedBackups: { unmarked } }, { keep: ["--keep-last=1"] });
+  await restic.backUp({ ...place, failedBackups: { unmarked } }, OPTIONS);
   const marks = (await restic.snapshots(place)).map(({ isIncomplete }) => isIncomplete === true);
   expect([marks, hasForgotten()]).toEqual([[false, true, false, false], true]);
 });
@@ -119,7 +146,7 @@ test("a restic snapshot that is newer than the last recorded backup is restored,
   const { snapshot: lastGood } = await backUp();
   await backUp();
   const failedBackups = { lastGood, span: { fromMs: 0, untilMs: 1 }, unmarked: [] };
-  expect(await restic.restore({ ...place, failedBackups }, "latest", 0)).toBe("00000001");
+  expect(await restic.restore({ ...place, failedBackups }, "data", "latest")).toBe("00000001");
 });
 
 /**
@@ -137,6 +164,7 @@ test.each([
   ["echo 2 > top", "top differs"],
   ["rm a/file", "a/file is missing"],
   ["mv a/file b/file", "a/file is missing, b/file differs"],
+  ["ln -sf other link", "link differs"],
   ["rm link", "link is missing"],
   ["rm -r ./*", "a is missing, a/file is missing, b is missing and 3 more"],
 ])(
@@ -144,7 +172,7 @@ test.each([
   async (damage, named) => {
     await backUpLater();
     host.sh(`echo '${damage}' > after-restore`);
-    await expect(restic.verify(place, 0)).rejects.toThrow(`have not changed since: ${named}.`);
+    await expect(restic.verify(place)).rejects.toThrow(`have not changed since: ${named}.`);
     expect(host.sh("ls volumes")).toBe("data");
   },
 );
@@ -152,7 +180,7 @@ test.each([
 test("verifying a backup with a test restore detects a missing file, even if its folder has changed since the backup", async () => {
   await backUpLater();
   host.sh(`touch ${DATA}/a/new; echo 'rm a/file' > after-restore`);
-  await expect(restic.verify(place, 0)).rejects.toThrow("a/file is missing");
+  await expect(restic.verify(place)).rejects.toThrow("a/file is missing");
 });
 
 test.each([
@@ -162,5 +190,155 @@ test.each([
 ])("verifying a backup with a test restore ignores files that were changed after the backup by: %s", async (change) => {
   await backUpLater();
   host.sh(`cd ${DATA}; ${change}`);
-  expect(await restic.verify(place, 0)).toMatchObject({ files: 3 });
+  expect(await restic.verify(place)).toMatchObject({ files: 3 });
+});
+
+test("a verification compares files whose names are not UTF-8", async () => {
+  host.sh(`echo 1 > ${DATA}/$'caf\\xe9'`);
+  await backUpLater();
+  expect(await restic.verify(place)).toMatchObject({ files: 4 });
+  host.sh("echo 'rm caf*' > after-restore");
+  await expect(restic.verify(place)).rejects.toThrow("is missing");
+});
+
+test.each([
+  ["new", place],
+  ["old", oldPlace],
+])("on %s agents, a volume that has become empty does not push out its backups", async (_, target) => {
+  await backUp([], target);
+  host.sh(`rm -r forgot ${DATA}/*; touch ${DATA}/lock`);
+  await expect(backUp([], target)).rejects.toThrow(/the volume is empty.*--force/);
+  expect([await restic.restore(place, "data", "latest"), hasForgotten()]).toEqual(["00000000", false]);
+  await restic.backUp(target, { ...OPTIONS, refuseIfEmpty: false });
+  expect(hasForgotten()).toBe(true);
+});
+
+test("retention removes a stale lock, and warns if a lock stays", async () => {
+  host.sh("touch stale-lock");
+  expect([(await backUp()).warnings, hasForgotten()]).toEqual([[], true]);
+  host.sh("touch locked");
+  expect((await backUp()).warnings.join()).toContain(
+    "old backups were not removed: repository is already locked by PID 7",
+  );
+});
+
+test("snapshots have sizes even if restic does not store them", async () => {
+  await backUp();
+  host.sh("rm -r state");
+  expect((await restic.snapshots(place, { withSizes: true }))[0]?.bytes).toBeGreaterThan(1_000);
+});
+
+test("a sparse file that is larger than the disk is restored if restic can keep its holes, and refused otherwise", async () => {
+  host.sh(`truncate -s 8T ${DATA}/disk.img`);
+  await backUp();
+  host.sh("rm -r state");
+  await expect(restic.restore(place, "data", "latest")).rejects.toThrow("install restic 0.15");
+  expect(host.sh("ls volumes; echo 0.18.0 >version")).toBe("data");
+  await restic.restore(place, "data", "latest");
+  expect(host.sh("cat restore-args")).toContain("--sparse");
+});
+
+test("a new repository inside its volume or in memory is refused, and an existing one causes a warning", async () => {
+  host.sh(`ln -s ${DATA} shortcut`);
+  for (const [path, risk] of [
+    [`${host.root}/shortcut/backups`, "inside the volume"],
+    ["/dev/shm/backups", "in memory"],
+  ] as const) {
+    const target = { ...place, repository: { kind: "directory", path } } as const;
+    await expect(restic.create(target, [])).rejects.toThrow(risk);
+    expect((await backUp([], target)).warnings.join()).toContain(risk);
+  }
+});
+
+const withPassword = (bytes: string): BackupTarget => ({ ...place, secrets: { RESTIC_PASSWORD: btoa(bytes) } });
+
+test("the password of a new repository has no line break and no byte order mark, and must not be empty", async () => {
+  await restic.create(withPassword("\u00EF\u00BB\u00BFpw1\r\n"), []);
+  expect(host.sh("od -An -c password")).toBe("p   w   1");
+  await expect(restic.snapshots(withPassword("\r\n"))).rejects.toThrow("RESTIC_PASSWORD is empty");
+});
+
+test.each([
+  ["a carriage return", "pw1\r\n", String.raw`pw1\r`],
+  ["a byte order mark", "\u00EF\u00BB\u00BFpw1", String.raw`\xef\xbb\xbfpw1`],
+  ["binary data", " \u00FF\0x\n", String.raw` \xffx`],
+])("a repository that davit 0.2.0 created with %s in its password still opens", async (_, secret, stored) => {
+  host.sh(`printf '${stored}' >password`);
+  await backUp([], withPassword(secret));
+  await expect(restic.snapshots(withPassword("other"))).rejects.toThrow("wrong password");
+});
+
+/** Backs up with commands that run on this machine. Their container's name is in $CONTAINER. */
+function backUpWithHooks(before: string, changes: Partial<BackupHooks> = {}, docker = ""): ReturnType<typeof backUp> {
+  host.program("docker", `#!/bin/sh\ncd ${host.root}; export CONTAINER=$2; shift 2; ${docker}\nexec "$@"\n`);
+  const hooks = { services: ["shop_db"], before: ["sh", "-c", before], after: ["touch", "resumed"], ...changes };
+  return restic.backUp(place, { ...OPTIONS, hooks });
+}
+
+test("a `before` command that fails inside a pipe fails the backup, and `after` still runs", async () => {
+  await expect(backUpWithHooks("ls /no-such-db | gzip >dump")).rejects.toThrow(/before the backup failed.*no-such-db/);
+  expect(host.sh("ls repo resumed -d; ls repo")).toBe("repo\nresumed");
+});
+
+test("in a container without pipefail, the result warns of a pipe and shows the error output", async () => {
+  const noPipefail = 'case "$*" in *pipefail*) exit 2;; esac';
+  const { warnings, notes } = await backUpWithHooks("ls /no-such-db | gzip >dump", {}, noPipefail);
+  expect([warnings.join(), notes.join()]).toEqual([
+    expect.stringContaining("pipefail"),
+    expect.stringContaining("no-such-db"),
+  ]);
+});
+
+test("hooks run only in a container of the named services, and the result says if they did not run", async () => {
+  expect((await backUpWithHooks("echo $CONTAINER >ran")).warnings).toEqual([]);
+  const { warnings } = await backUpWithHooks("echo $CONTAINER >>ran", { services: ["shop_web"] });
+  expect([host.sh("cat ran"), ...warnings]).toEqual([
+    "shop_db",
+    expect.stringContaining("before and after did not run"),
+  ]);
+});
+
+test("a failing `after` command fails the backup", async () => {
+  await expect(backUpWithHooks("true", { after: ["false"] })).rejects.toThrow("after the backup failed");
+  expect(hasForgotten()).toBe(false);
+});
+
+/** Returns a host on which only these programs succeed, each with the given output. */
+function hostWith(outputs: Readonly<Record<string, string>>): HostCommands {
+  return {
+    target: "n1",
+    exec: async ([program = ""]) => ({
+      exitCode: program in outputs ? 0 : 127,
+      stdout: outputs[program] ?? "",
+      stderr: "",
+    }),
+  };
+}
+
+test("a repository uses format version 2 only if every node's restic can read that format", async () => {
+  const recent = [{ restic: "restic 0.14.0 compiled" }, { "apt-cache": "  Candidate: 0.16.4-1" }, { dnf: "4" }];
+  expect(await newestCommonFormat(recent.map(hostWith))).toBe(2);
+  for (const other of [{ restic: "restic 0.12.1 compiled with go1.18" }, { "apt-cache": "  Candidate: (none)" }, {}])
+    expect(await newestCommonFormat([...recent, other].map(hostWith))).toBe(1);
+});
+
+test("if dnf cannot install restic, the error names EPEL", async () => {
+  await expect(installRestic(hostWith({}), "n1")).rejects.toThrow("dnf install epel-release on n1");
+});
+
+test("listing snapshots gives up on a server that does not answer, although restic would go on trying", async () => {
+  host.sh("touch offline");
+  await expect(restic.snapshots(place)).rejects.toThrow("cannot read the repository: connection refused");
+});
+
+test("creating a repository on another node replaces an interrupted attempt, and never an existing repository", async () => {
+  const store = (keyName: string): Promise<void> =>
+    storeRepository(`${host.root}/far`, { keyName, key: "", config: btoa(keyName) });
+  await store("interrupted");
+  host.sh("rm far/config");
+  await store("first");
+  await store("second");
+  expect(host.sh("ls far/keys; cat far/config")).toBe("first\nfirst");
+  host.sh("rm far/config; touch far/snapshots/one");
+  await expect(store("third")).rejects.toThrow("holds backups, but its file config is missing");
 });

@@ -5,9 +5,11 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { createSecretSealer } from "../../../src/auth/secret-values.ts";
 import { unseal } from "../../../src/auth/seal.ts";
-import { type BackupTarget, repositoryFormat } from "../../../src/coordinator/volumes/restic-client.ts";
+import type { BackupTarget } from "../../../src/coordinator/volumes/repository-client.ts";
 import { VolumeBackupController } from "../../../src/coordinator/volumes/volume-backup-controller.ts";
 import { backUpVolume, restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
+import { completeTransfer, endTransfer } from "../../../src/core/commands/volumes/volume-transfers.ts";
+import type { Snapshot, VolumeBackup } from "../../../src/core/model/volume-backup.ts";
 import type { State, World } from "../../../src/core/model/world.ts";
 import { Shop } from "../../core/commands/shop-with-data.ts";
 import { commandContext } from "../../fakes/command-context.ts";
@@ -26,6 +28,8 @@ class Scenario {
   readonly passwords = new Set<string | undefined>();
   /** The folders in which a repository exists, and what the last restore has read. */
   readonly repositories = new Set<string>();
+  readonly snapshots: Snapshot[] = [];
+  refusesEmpty = false;
   restoredFrom: BackupTarget | undefined;
   readonly #fates: CallOutcome[];
   readonly context = controllerContext(this.clock, this.shop.world);
@@ -52,18 +56,22 @@ class Scenario {
       unseal: (sealed) => unseal(KEY, sealed),
       newPassword: (name) => createSecretSealer(KEY)(name, new Uint8Array(randomBytes(8))),
       hosts: {
-        backUp: async ({ secrets }, { newFormat }) => {
-          await call(newFormat === undefined ? "again" : "first", secrets);
-          return { snapshot: "aa", bytes: 5, addedBytes: 5, note: "" };
+        create: async ({ repository }) => {
+          if (repository.kind === "directory") this.repositories.add(repository.path);
+        },
+        backUp: async ({ secrets }, { refuseIfEmpty }) => {
+          this.snapshots.push({ id: `a${this.snapshots.length}`, atMs: this.clock.nowMs(), bytes: 5 });
+          this.refusesEmpty = refuseIfEmpty;
+          await call("backup", secrets);
+          return { snapshot: this.snapshots.at(-1)?.id ?? "", bytes: 5, addedBytes: 5, warnings: [], notes: [] };
         },
         restore: async (target) => {
           this.restoredFrom = target;
           await call("restore", target.secrets);
           return "aa";
         },
-        newFormat: async () => 1,
         snapshots: async ({ repository }) => {
-          if (repository.kind === "directory" && this.repositories.has(repository.path)) return [{ id: "aa", atMs: 0 }];
+          if (repository.kind === "directory" && this.repositories.has(repository.path)) return this.snapshots;
           throw new Error("unable to open config file");
         },
         verify: async () => ({ files: 1, bytes: 5 }),
@@ -71,6 +79,17 @@ class Scenario {
     });
     queueMicrotask(() => part.start());
     return part;
+  }
+
+  get record(): VolumeBackup {
+    return [...this.shop.world.state.volumeBackup.values()][0] ?? expect.fail("no record");
+  }
+
+  /** Requests a backup and returns its error, or "" if it succeeds. */
+  async backUp(options: { readonly repository?: string; readonly force?: true } = {}): Promise<string> {
+    this.shop.run(backUpVolume({ ref: "data", repository: "/mnt", worldOf: this.worldOf, ...options }));
+    await this.run();
+    return this.record.failed?.backup?.message ?? "";
   }
 
   /** Runs until no backup or restore is pending. Returns false if that does not happen. */
@@ -83,11 +102,6 @@ class Scenario {
     return false;
   }
 }
-
-test("a restic repository uses format version 2 only if every node's restic can read that format", () => {
-  expect(repositoryFormat(["0.14.0", "0.16.4-1", "1.0"])).toBe(2);
-  for (const other of ["0.12.1", "", "(none)"]) expect(repositoryFormat(["0.14.0", other])).toBe(1);
-});
 
 test("after the coordinator is killed, it repeats an interrupted volume backup or restore with the same password, but never a finished one", async () => {
   const fates = fc.array(fc.constantFrom<CallOutcome>("works", "dies"), { maxLength: 6 });
@@ -103,7 +117,7 @@ test("after the coordinator is killed, it repeats an interrupted volume backup o
       expect(await story.run()).toBe(true);
       expect(shop.world.state.volumeTransfer.size).toBe(1);
       expect(story.passwords.size).toBe(1);
-      expect([...new Set(story.done)]).toEqual(["first", "again", "restore"]);
+      expect([...new Set(story.done)]).toEqual(["backup", "restore"]);
       const deaths = given.slice(0, story.done.length).filter((fate) => fate === "dies").length;
       expect(story.done.length).toBe(3 + deaths);
     }),
@@ -119,6 +133,7 @@ async function restoreAfterChange(configured: string, existing: readonly string[
   await story.run();
   const { volume } = shop.world.state;
   for (const one of volume.values()) volume.set(one.id, { ...one, backup: { repository: configured } });
+  story.repositories.clear();
   for (const path of existing) story.repositories.add(path);
   shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: () => true }));
   expect(await story.run()).toBe(true);
@@ -155,5 +170,54 @@ test("a volume restore receives the time span in which backups failed, even if d
   shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: () => true }));
   await story.run();
   const span = { fromMs: record.last?.atMs, untilMs: 77 };
-  expect(story.restoredFrom?.failedBackups).toMatchObject({ lastGood: "aa", span });
+  expect(story.restoredFrom?.failedBackups).toMatchObject({ lastGood: "a0", span });
+});
+
+/** Returns a new volume whose repository has a backup of an earlier volume with its name. */
+function volumeAfterMistake(): Scenario {
+  const story = new Scenario([]);
+  story.snapshots.push({ id: "01d", atMs: story.clock.nowMs(), bytes: 5 });
+  return story;
+}
+
+test("a new volume is not backed up to a repository that has backups, until the user agrees", async () => {
+  const story = volumeAfterMistake();
+  for (let turn = 0; turn < 2; turn++)
+    expect(await story.backUp()).toMatch(/has 1 backup of an earlier data.*restore data --from \/mnt.*--force/);
+  expect(story.done).toEqual([]);
+  expect(await story.backUp({ force: true })).toBe("");
+  expect(story.refusesEmpty).toBe(false);
+  expect(await story.backUp()).toBe("");
+  expect(story.refusesEmpty).toBe(true);
+});
+
+test.each([
+  ["is backed up once its restore is complete", completeTransfer, /^$/],
+  ["is still not backed up if its restore was cancelled", (id: never) => endTransfer(id, "cancelled"), /earlier data/],
+])("a new volume whose repository has backups %s", async (_, finish, expected) => {
+  const story = volumeAfterMistake();
+  const { shop, worldOf } = story;
+  await story.backUp();
+  shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: () => true }));
+  await story.run();
+  // The refusal must not make the recent backup look like one that failed.
+  expect(story.restoredFrom?.failedBackups?.span).toBeUndefined();
+  for (const id of shop.world.state.volumeTransfer.keys()) shop.run(finish(id as never));
+  expect(await story.backUp()).toMatch(expected);
+});
+
+test("backups go on without a question in a repository that davit 0.2.0 used, and in one that the user has moved", async () => {
+  const story = new Scenario([]);
+  await story.backUp();
+  const { ownRepositories: _own, ...released } = story.record;
+  story.shop.world.state.volumeBackup.set(released.id, released);
+  expect([await story.backUp(), await story.backUp({ repository: "/moved" })]).toEqual(["", ""]);
+});
+
+test("a volume that starts empty after its data was given up is not backed up over its earlier backups", async () => {
+  const story = new Scenario([]);
+  await story.backUp();
+  story.shop.remove(story.shop.dataNode);
+  story.shop.forget();
+  expect(await story.backUp()).toContain("the volume is new");
 });

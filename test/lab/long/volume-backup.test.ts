@@ -1,13 +1,12 @@
-// Tests volume backups on real hosts with the distribution's restic: backing up to another node, restoring from it, and
-// killing the coordinator during a backup.
+// Tests volume backups on real hosts: to another node, an SFTP server and an S3 server, with the distribution's restic
+// 0.14 and with 0.18, and while the coordinator or the agent is killed.
 
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { VolumeView } from "../../../src/contract/volumes.ts";
 import { quoteArgv } from "../../../src/ssh/quote.ts";
-import { backupArgv, restoreArgv, resultFile } from "../../../src/coordinator/volumes/legacy/restic-scripts.ts";
-import { killedAt } from "../../ssh/script-host.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
+import { condaProgram } from "../conda-programs.ts";
 import { testLab } from "../lab.ts";
 import { pushPostgres } from "../postgres-image.ts";
 import { LabStack } from "../stack.ts";
@@ -15,7 +14,6 @@ import { LabStack } from "../stack.ts";
 const lab = testLab();
 const DATA = "/var/lib/docker/volumes/safe_data/_data";
 const PASSWORD = "planted-password";
-const KILLED = 137;
 let cluster: Cluster;
 let stack: LabStack;
 /** `home` is the node with the volume, `other` the node with its backups. */
@@ -93,6 +91,18 @@ test("when the coordinator is killed during a volume backup, no application stay
   expect(await coordinator.json<readonly unknown[]>(["volume", "snapshots", "safe_data"])).toHaveLength(2);
 }, 400_000);
 
+test("the `after` command runs even if the agent is killed during a backup and stays down", async () => {
+  const kill = "systemctl kill --signal=KILL davit-agent; systemctl stop davit-agent";
+  await Promise.all([
+    lab.on(home, `until test -e ${DATA}/paused; do sleep 0.02; done; ${kill}`),
+    cluster.coordinator.must(["volume", "backup", "safe_data", "--detach"]),
+  ]);
+  await waitUntil("it goes on", 60_000, async () => !(await lab.on(home, `ls ${DATA}`)).includes("paused"));
+  await lab.on(home, "systemctl start davit-agent");
+  await untilDone();
+  expect((await volume()).backup?.failures).toBeUndefined();
+}, 400_000);
+
 test("a backup with unreadable files fails without removing older snapshots, and a test restore detects a truncated file", async () => {
   const { coordinator } = cluster;
   const wrapper = "/usr/local/bin/restic";
@@ -141,6 +151,54 @@ test("a volume without backup settings can be backed up and restored by command,
   await shop.remove();
 }, 400_000);
 
+/** Starts an SFTP account and an S3 server on the other node, and stores their credentials as secrets. */
+async function startServers(): Promise<void> {
+  await lab.copy(await condaProgram("rclone"), other, "/usr/local/bin/rclone");
+  const key = await lab.on(
+    other,
+    `set -e; useradd -m -p '*' ann; mkdir -p ~ann/.ssh /srv/s3/bucket
+    systemd-run --quiet rclone serve s3 --addr ${lab.ip(other)}:9000 --auth-key s3-user,${PASSWORD} /srv/s3
+    ssh-keygen -q -t ed25519 -N '' -f /root/ann; cp /root/ann.pub ~ann/.ssh/authorized_keys; cat /root/ann`,
+  );
+  for (const [name, stdin] of Object.entries({ ann_key: key, s3_id: "s3-user", s3_key: `${PASSWORD}\r\n` }))
+    await cluster.coordinator.must(["secret", "create", name, "-"], { stdin });
+}
+
+test("after a stack is removed by mistake, its new volumes leave the backups on SFTP and S3 servers alone, and both are restored", async () => {
+  const { coordinator } = cluster;
+  await startServers();
+  const [sftp, s3] = [`sftp:ann@${lab.ip(other)}:/home/ann`, `s3:http://${lab.ip(other)}:9000/bucket`];
+  const secretEnv = { AWS_ACCESS_KEY_ID: "s3_id", AWS_SECRET_ACCESS_KEY: "s3_key" };
+  const common = { keep: { last: 1 }, password: "repository" };
+  const volumes = {
+    a: { "x-davit": { backup: { ...common, repository: sftp, ssh_key: "ann_key" } } },
+    b: { "x-davit": { backup: { ...common, repository: s3, secret_env: secretEnv } } },
+  };
+  const placement = { constraints: [`node.hostname == ${home}`] };
+  const app = { image: stack.image("v1"), volumes: ["a:/a", "b:/b"], stop_grace_period: "0s", deploy: { placement } };
+  const deployAs = (name: string): Promise<string> =>
+    coordinator.must(["deploy", "-f", "-", "--name", name], { stdin: JSON.stringify({ services: { app }, volumes }) });
+  const inside = (script: string): Promise<string> =>
+    coordinator.must(["service", "exec", "far_app", "--", "sh", "-c", script]);
+  await deployAs("far");
+  await inside("echo one > /a/file; echo two > /b/file; truncate -s 50M /b/holes");
+  await Promise.all(["far_a", "far_b"].map((name) => coordinator.must(["volume", "backup", name])));
+  await coordinator.must(["stack", "rm", "far", "--volumes"]);
+  await lab.copy(await condaProgram("restic"), home, "/usr/local/bin/restic");
+  const variables = Object.entries(secretEnv).flatMap((pair) => ["--secret-env", pair.join("=")]);
+  const from = ["far_b", "--from", s3, "--password-secret", "repository", ...variables, "--node", home];
+  expect(await coordinator.must(["volume", "snapshots", ...from])).toMatch(/ 50(\.0)? MiB /);
+  await coordinator.must(["volume", "restore", ...from, "--yes"]);
+  await deployAs("far");
+  await inside("echo new > /a/file");
+  expect((await coordinator.cli(["volume", "backup", "far_a"])).stderr).toContain("the volume is new");
+  await coordinator.must(["volume", "restore", "far_a", "--yes"]);
+  expect(await inside("cat /a/file /b/file; du -m /b/holes | cut -f1")).toMatch(/^one\ntwo\n[01]$/);
+  await Promise.all(["far_a", "far_b"].map((name) => coordinator.must(["volume", "backup", name])));
+  expect(await coordinator.must(["volume", "backup", "far_b", "--verify"])).toContain("can be restored: 2 files");
+  await coordinator.must(["stack", "rm", "far", "--volumes"]);
+}, 400_000);
+
 test("following the documentation's Compose file and commands restores rows that were deleted from a PostgreSQL database", async () => {
   const { coordinator } = cluster;
   const manual = readFileSync(new URL("../../../docs/volume-backups.md", import.meta.url), "utf8");
@@ -182,30 +240,6 @@ test("backups and volume moves go through the coordinator when the nodes cannot 
   await coordinator.must(["volume", "move", "safe_data", home]);
   await coordinator.must(["volume", "prune", "--yes"]);
 }, 400_000);
-
-test("backup and restore scripts can be killed at any command, finish when run again, and leave no application paused", async () => {
-  const result = resultFile("killed", 1);
-  const place = { volumeId: "killed", repository: "/srv/killed", connect: "", lockName: "here", label: "data", result };
-  const hooks = { before: ["sh", "-c", ": > /data/paused"], after: ["rm", "-f", "/data/paused"] };
-  const sum = await lab.on(home, `sha256sum < ${DATA}/large`);
-  for (const argv of [
-    backupArgv(place, { volume: "safe_data", newFormat: 1, ...hooks }),
-    restoreArgv(place, { into: "restored", clusterId: "none", snapshot: "latest", bytes: 0 }),
-  ]) {
-    let kills = 0;
-    for (; ; kills++) {
-      const script = `echo RESTIC_PASSWORD=${btoa(PASSWORD)} | ${quoteArgv(killedAt(argv, kills + 1))}`;
-      const { exitCode, stderr } = await lab.shell(home, script);
-      if (exitCode === 0) break;
-      expect(exitCode, stderr).toBe(KILLED);
-      await waitUntil("it goes on", 60_000, async () => !(await lab.on(home, `ls ${DATA}`)).includes("paused"));
-    }
-    expect(kills).toBeGreaterThan(20);
-  }
-  for (const folder of [DATA, "/var/lib/docker/volumes/restored/_data"])
-    expect(await lab.on(home, `sha256sum < ${folder}/large`)).toBe(sum);
-  await lab.on(home, `RESTIC_PASSWORD=${PASSWORD} restic -r /srv/killed check`);
-}, 900_000);
 
 test("a volume that was lost with its node is restored intact on another node", async () => {
   const { coordinator } = cluster;

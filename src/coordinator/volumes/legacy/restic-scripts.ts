@@ -1,13 +1,14 @@
-// Builds the commands that back up and restore volumes on a host, using restic and the Docker CLI. Passwords and keys
+// Builds the commands that back up volumes on a host, using restic and the Docker CLI. Passwords and keys
 // are sent on standard input, so that they never appear in a process list. After that, standard input and output can
 // carry the connection to a repository on another host. Each script can be killed at any point and run again. The shell
 // functions `place` (prints a volume's directory) and `open` (also creates a missing volume) come from
 // volume-scripts.ts.
 
 import { SSH_KEY_VARIABLE } from "../../../core/model/volume-backup.ts";
+import { INCOMPLETE_TAG } from "../../../core/protocol/backup-calls.ts";
 import { RUNTIME_DIR, STATE_DIR } from "../../../ssh/paths.ts";
 import { quoteArgv } from "../../../ssh/quote.ts";
-import { CHECKED_FUNCTION, volumeScript } from "./volume-scripts.ts";
+import { volumeScript } from "./volume-scripts.ts";
 
 /** The settings with which restic on a host accesses a repository. */
 export type ResticTarget = {
@@ -127,11 +128,19 @@ export type ContainerCommands = {
   readonly after?: readonly string[] | undefined;
 };
 
-export type BackupOptions = ContainerCommands & {
-  readonly volume: string;
-  /** If set, a missing repository is created with this format version. If absent, the repository must exist. */
-  readonly newFormat?: number | undefined;
-};
+export type BackupOptions = ContainerCommands & { readonly volume: string };
+
+/** Creates the repository with this format version, unless it exists. */
+export function initArgv(target: ResticTarget, format: number): readonly string[] {
+  return resticScript(
+    target,
+    `# versions before 0.14 know the first format only, and no option for it
+version=$(restic init --help | grep -q -e --repository-version && echo "--repository-version=$1" || true)
+restic_here init $version >/dev/null 2>"$work/said" || grep -qE 'already (exists|initialized)' "$work/said" || tell
+: >"$result"`,
+    String(format),
+  );
+}
 
 /**
  * Runs the `before` command and schedules the `after` command. A systemd unit runs `after` as soon as this script ends,
@@ -154,17 +163,12 @@ fi`;
  * restic's summary, and then its errors.
  */
 export function backupArgv(target: ResticTarget, options: BackupOptions): readonly string[] {
-  const { volume, newFormat, service = "", before = [], after = [] } = options;
+  const { volume, service = "", before = [], after = [] } = options;
   return resticScript(
     target,
-    `volume=$1 format=$2 service=$3 before=$4 after=$5
+    `volume=$1 service=$2 before=$3 after=$4
 path=$(place "$volume")
 cd "\${path%/*}"
-if [ -n "$format" ]; then
-  # versions before 0.14 know the first format only, and no option for it
-  version=$(restic init --help | grep -q -e --repository-version && echo "--repository-version=$format" || true)
-  restic_here init $version >/dev/null 2>"$work/said" || grep -qE 'already (exists|initialized)' "$work/said" || tell
-fi
 ${BACKUP_HOOKS_SCRIPT}
 code=0 started=$(date +%s.%N)
 run backup --json --host "$label" "\${path##*/}" >"$work/out" || code=$?
@@ -177,7 +181,6 @@ fi
 { echo "$code $started"; grep '"message_type":"summary"' "$work/out" | tail -n 1; cat "$work/said"; } >"$result.new"
 mv "$result.new" "$result"`,
     volume,
-    newFormat === undefined ? "" : String(newFormat),
     service,
     quoteArgv(before),
     quoteArgv(after),
@@ -191,9 +194,6 @@ mv "$result.new" "$result"`,
 export function fileTimesArgv(volume: string): readonly string[] {
   return volumeScript(`path=$(place "$1"); cd "\${path%/*}"; xargs -0 stat -c '%.9W %.9Z' -- 2>&1 || true`, volume);
 }
-
-/** The tag of a snapshot that is incomplete because some files could not be read. */
-export const INCOMPLETE_TAG = "davit-incomplete";
 
 export function markIncompleteArgv(target: ResticTarget, snapshot: string): readonly string[] {
   return resticScript(target, `run tag --add ${INCOMPLETE_TAG} "$1" >/dev/null || tell\n: >"$result"`, snapshot);
@@ -221,93 +221,6 @@ export function snapshotsArgv(target: ResticTarget): readonly string[] {
   return resticScript(
     target,
     `run snapshots --json --host "$label" >"$result.new" || tell\nmv "$result.new" "$result"`,
-  );
-}
-
-/** Fails the script unless the disk has `$needed` bytes free. */
-const CHECK_FREE_SPACE_SCRIPT = `room=$(df --output=avail -B1 "$path" | tail -n 1)
-if [ "$needed" -ge "$room" ]; then echo "the disk has room for $((room / 1048576)) MiB, and the data needs $((needed / 1048576)) MiB" >&2; exit 1; fi`;
-
-export type RestoreOptions = {
-  /** The Docker volume to restore into. Data from an earlier attempt is deleted first. */
-  readonly into: string;
-  readonly clusterId: string;
-  /** A snapshot ID, or "latest". */
-  readonly snapshot: string;
-  /** The size of the data in bytes, as far as it is known. */
-  readonly bytes: number;
-};
-
-const restoreScript = (options: string): string => `into=$1 cluster=$2 snapshot=$3 needed=$4
-trap 'rm -f "$key" "$work/running"; is_kept || docker volume rm "$into" >/dev/null 2>&1' EXIT
-docker volume rm "$into" >/dev/null 2>&1 || true
-path=$(open "$into" "$cluster")
-${CHECK_FREE_SPACE_SCRIPT}
-run restore "$snapshot" ${options} --host "$label" --target "\${path%/*}" >/dev/null || tell`;
-
-/**
- * Restores a snapshot into a separate volume. An incomplete restore is deleted, because it may have filled the disk.
- */
-export function restoreArgv(
-  target: ResticTarget,
-  { into, clusterId, snapshot, bytes }: RestoreOptions,
-): readonly string[] {
-  return resticScript(
-    target,
-    `is_kept() { [ -e "$result" ]; }
-${restoreScript("")}
-sync -f "$path"
-: >"$result"`,
-    into,
-    clusterId,
-    snapshot,
-    String(bytes),
-  );
-}
-
-/**
- * Defines `sums`, which prints "CHECKSUM  ./PATH", and `sizes`, which prints "TYPE SIZE ./PATH". Both accept `find`
- * tests as arguments.
- */
-const FILE_LIST_FUNCTIONS = `sums() { find . -ignore_readdir_race -type f "$@" -print0 | xargs -0 -r b2sum -z -l 128; }
-sizes() { find . -ignore_readdir_race -mindepth 1 ! -type s "$@" \\( -type d -printf 'd - %p\\0' -o -printf '%y %s %p\\0' \\); }`;
-
-export type VerifyBackupOptions = RestoreOptions & {
-  readonly volume: string;
-  /** Files that changed after this time are not compared. */
-  readonly unchangedSinceMs: number;
-};
-
-/**
- * Restores a snapshot temporarily, lists its files and those of the volume, and deletes the restored data. The result
- * file has a record "FILES BYTES", followed by the lists from which the coordinator computes the differences.
- */
-export function verifyBackupArgv(target: ResticTarget, options: VerifyBackupOptions): readonly string[] {
-  const { into, clusterId, snapshot, bytes, volume, unchangedSinceMs } = options;
-  return resticScript(
-    target,
-    `is_kept() { false; }
-${restoreScript("--verify")}
-${CHECKED_FUNCTION}${FILE_LIST_FUNCTIONS}
-cd "$path"
-{ sums; sizes; } | sort -z >"$work/restored"
-volume=$(place "$5") last=no
-sync -f "$volume"
-cd "$volume"
-checked /dev/null sums ! -newerct "@$6" >"$work/sums"
-checked /dev/null sizes ! -newerct "@$6" >"$work/sizes"
-sort -z -o "$work/unchanged" "$work/sums" "$work/sizes"
-{ printf '%s %s\\0' "$(find "$path" -type f -printf . | wc -c)" "$(du -s -B1 "$path" | cut -f1)"
-  for columns in -23 -13; do comm -z $columns "$work/unchanged" "$work/restored"; printf '\\0'; done
-  cat "$work/sizes"; printf '\\0'
-} >"$result"
-rm "$work"/{restored,sums,sizes,unchanged}`,
-    into,
-    clusterId,
-    snapshot,
-    String(bytes),
-    volume,
-    (unchangedSinceMs / 1_000).toFixed(3),
   );
 }
 

@@ -1,23 +1,28 @@
 // Validates the backup settings of a volume. Pure.
 
+import { uncopyableReason } from "../../facts/volume-transfers.ts";
 import { parseRepository, REPOSITORY_FORMS } from "../../model/backup-repository.ts";
 import { DavitError } from "../../model/errors.ts";
-import type { VolumeSpec } from "../../model/service-spec.ts";
+import type { ServiceSpec, VolumeSpec } from "../../model/service-spec.ts";
 import type { CommandContext } from "../command.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
-const VARIABLE_NAME_PATTERN = /^[A-Za-z_][A-Za-z0-9_]*$/;
+export const VARIABLE_NAME_PATTERN = /^[A-Za-z_][A-Za-z0-9_]*$/;
 
 export function validateBackup(
-  { name, backup, driver }: VolumeSpec,
+  volume: VolumeSpec,
+  services: readonly ServiceSpec[],
   { nextRunTime }: Pick<CommandContext, "nextRunTime">,
 ): readonly ValidationError[] {
+  const { name, backup } = volume;
   if (backup === undefined) return [];
   const where = `volumes.${name}`;
   const { repository, keep, secretEnv = {} } = backup;
   const errors: ValidationError[] = [];
-  if (driver !== "local")
-    errors.push(validationError(where, `x-davit.backup is not possible: its driver ${driver} keeps the data`));
+  const uncopyable = uncopyableReason(volume);
+  if (uncopyable !== undefined) errors.push(validationError(where, `x-davit.backup is not possible: ${uncopyable}`));
+  const hookError = hookServiceError(volume, services);
+  if (hookError !== undefined) errors.push(validationError(where, hookError));
   if (parseRepository(repository) === undefined)
     errors.push(validationError(where, `x-davit.backup.repository '${repository}' is not one of ${REPOSITORY_FORMS}`));
   for (const schedule of [backup.schedule, backup.verify]) {
@@ -37,4 +42,12 @@ export function validateBackup(
         validationError(where, `x-davit.backup.secret_env: '${variable.slice(0, 60)}' is not a valid variable name`),
       );
   return errors;
+}
+
+/** The `before` and `after` commands run in a container that mounts the volume, so `service` must have one. */
+function hookServiceError({ name, backup }: VolumeSpec, services: readonly ServiceSpec[]): string | undefined {
+  if (backup?.service === undefined || (backup.before ?? backup.after) === undefined) return undefined;
+  const mounts = services.find((service) => service.name === backup.service)?.template.container.mounts ?? [];
+  if (mounts.some((mount) => mount.kind === "volume" && mount.volume === name)) return undefined;
+  return `x-davit.backup.service: ${backup.service} does not mount the volume, so before and after would not run. Mount it there, or name another service`;
 }

@@ -40,7 +40,7 @@ export const MAX_REPLICAS = 10_000;
 export const MAX_SERVICES = 500;
 
 const SERVICE_NAME = /^[a-z0-9][a-z0-9_.-]{0,62}$/;
-const VOLUME_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
+export const VOLUME_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
 
 /**
  * Throws one DavitError that lists all errors and has the code of the most serious one. `otherServices` are the
@@ -76,7 +76,7 @@ export function checkStack(spec: StackSpec, otherServices: readonly ServiceSpec[
     ...findIngressConflicts(spec.services, otherServices, context.hasDnsHook === true),
     ...validateConfigs(spec, context.hashBytes),
     ...validatePerReplicaVolumes(spec),
-    ...spec.volumes.flatMap((volume) => validateBackup(volume, context)),
+    ...spec.volumes.flatMap((volume) => validateBackup(volume, spec.services, context)),
     ...validateVolumeReplicas(spec),
   );
   throwIfInvalid(`deploy ${spec.name}`, errors);

@@ -12,7 +12,7 @@ import { checkStack } from "../checks/check-spec.ts";
 import type { Command, CommandContext } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { specOf } from "../versions.ts";
-import { deployWarnings, serviceWarnings } from "./deploy-warnings.ts";
+import { backupWarnings, deployWarnings, serviceWarnings } from "./deploy-warnings.ts";
 import { resolveFolderVolumes } from "../volumes/folder-volumes.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
 import { withStoredImage } from "../images.ts";
@@ -49,7 +49,9 @@ export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret
     for (const service of spec.services) deployService(deploy, service, spec.services);
     removeServices(deploy, new Set(spec.services.map((service) => service.name)));
     removeNetworks(deploy, new Set(spec.networks.map((network) => network.name)));
-    return deploy.changeSet.finish({ stack: spec.name, steps: deploy.steps, warnings: deploy.warnings });
+    const outcome = deploy.changeSet.finish(undefined);
+    const warnings = [...deploy.warnings, ...backupWarnings(state, outcome.changes, spec)];
+    return { ...outcome, result: { stack: spec.name, steps: deploy.steps, warnings } };
   };
 }
 

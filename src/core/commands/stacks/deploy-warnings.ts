@@ -1,8 +1,10 @@
 // Collects the warnings for a deployment that is valid but may surprise the user. Pure.
 
+import { backupObstacles } from "../../facts/backup-obstacles.ts";
 import { declaredName, volumesWithData } from "../../facts/per-replica-volumes.ts";
+import type { Change } from "../../model/records.ts";
 import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
-import type { State } from "../../model/world.ts";
+import { applyChanges, copyState, type State } from "../../model/world.ts";
 import { volumeReplicaWarnings } from "../checks/check-volume-replicas.ts";
 import { placementWarnings } from "../checks/placement-warnings.ts";
 import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
@@ -30,4 +32,17 @@ export function serviceWarnings(state: State, services: readonly ServiceSpec[]):
     ...services.flatMap((service) => sharedVolumeWarning(service) ?? []),
     ...services.flatMap((service) => retainedDataNote(service, state.volume.values()) ?? []),
   ];
+}
+
+/** Warns of backups that cannot work once the deployment's `changes` are applied. */
+export function backupWarnings(before: State, changes: readonly Change[], spec: StackSpec): readonly string[] {
+  const names = new Set(spec.volumes.filter(({ backup }) => backup !== undefined).map(({ name }) => name));
+  if (names.size === 0) return [];
+  const state = copyState(before);
+  applyChanges(state, changes);
+  return [...state.volume.values()]
+    .filter(({ name }) => names.has(name))
+    .flatMap((volume) =>
+      backupObstacles(state, volume).map((text) => `volume ${volume.name} cannot be backed up: ${text}`),
+    );
 }

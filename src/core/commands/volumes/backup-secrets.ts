@@ -56,7 +56,7 @@ export function repositoryAccess(repository: string, volume: Volume): NonNullabl
 /** Returns the environment variables for restic, with Base64 values. Throws `not_found` if a secret is missing. */
 export function backupSecrets(
   state: State,
-  volume: Volume,
+  volume: Pick<Volume, "name" | "backup">,
   unseal: (sealed: string) => string,
 ): Readonly<Record<string, string>> {
   const { secretEnv = {}, sshKey } = volume.backup ?? {};
@@ -69,9 +69,10 @@ export function backupSecrets(
     Object.entries(secretByVariable).map(([variable, name]) => {
       const value = state.secretValue.get(secretNamed(state, name)?.value ?? "");
       if (value !== undefined) return [variable, unseal(value.sealed)];
-      throw new DavitError("not_found", `the backups of ${volume.name} need the secret ${name}, which does not exist`, {
-        hint: `create it: davit secret create ${name}`,
-      });
+      throw new DavitError(
+        "not_found",
+        `the backups of ${volume.name} need the secret ${name}, which does not exist. Create it: davit secret create ${name}`,
+      );
     }),
   );
 }

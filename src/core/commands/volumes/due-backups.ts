@@ -3,11 +3,12 @@
 // Pure.
 
 import { withoutExpiredFailure } from "../../facts/volume-backups.ts";
-import { transferOf } from "../../facts/volume-transfers.ts";
+import { transferOf, uncopyableReason } from "../../facts/volume-transfers.ts";
 import { type BackupRepository, parseRepository } from "../../model/backup-repository.ts";
 import type { IdSource, NodeId } from "../../model/ids.ts";
 import type { JobSchedule, NextRunTime } from "../../model/job.ts";
 import type { Node, Volume } from "../../model/records.ts";
+import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../protocol/agent-features.ts";
 import type { BackupRun, NextScheduledRun, VolumeBackup } from "../../model/volume-backup.ts";
 import type { State, World } from "../../model/world.ts";
 import type { CommandOutcome } from "../command.ts";
@@ -147,13 +148,34 @@ export type BackupStage =
 
 export function stageOfBackup(world: World, record: VolumeBackup, run: BackupRun): BackupStage {
   const { state } = world;
+  const volume = state.volume.get(record.id);
+  if (volume === undefined) return fail("the volume was removed");
+  const uncopyable = uncopyableReason(volume);
+  if (uncopyable !== undefined) return fail(`davit cannot copy the data: ${uncopyable}`);
   const { nodeIds = [] } = state.volumePin.get(record.id) ?? {};
   const [nodeId, ...otherNodeIds] = run.nodeId === undefined ? nodeIds : [run.nodeId];
   if (nodeId === undefined) return fail("no node has its data yet");
   if (otherNodeIds.length > 0) return fail(`it has separate data on each of ${nodeIds.length} nodes`);
   if (transferOf(state, record.id) !== undefined)
     return { kind: "wait", reason: "a transfer of its data is in progress" };
-  return repositoryStage(world, record, nodeId, run.kind === "backup" ? "write" : "read");
+  if (run.kind === "backup") return repositoryStage(world, record, nodeId, "write");
+  const stage =
+    run.source === undefined
+      ? repositoryStage(world, record, nodeId, "read")
+      : accessStage(world, record, nodeId, { ...volume, backup: run.source });
+  // Waiting for the upgrade would keep the scheduled backups from starting.
+  const outdated = stage.kind === "proceed" ? outdatedNodeOf(state, stage) : undefined;
+  return outdated === undefined ? stage : fail(`the agent of ${outdated.name} is too old for this: run davit upgrade`);
+}
+
+/** Returns the first of the nodes whose agent cannot run backups itself. */
+export function outdatedNodeOf(
+  { nodeStatus }: State,
+  { node, repositoryNode }: { readonly node: Node; readonly repositoryNode?: Node | undefined },
+): Node | undefined {
+  return [node, repositoryNode ?? node].find(
+    ({ id }) => (nodeStatus.get(id)?.protocol ?? 1) < FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS,
+  );
 }
 
 /** Decides whether a node can access a volume's backup repository now. */
@@ -196,29 +218,38 @@ export function readStages(
   return [{ name: `${used.repository} (has the last backup)`, stage }, current];
 }
 
-function accessStage({ state, presence }: World, record: VolumeBackup, nodeId: NodeId, volume: Volume): BackupStage {
+function accessStage(world: World, record: VolumeBackup, nodeId: NodeId, volume: Volume): BackupStage {
+  const route = routeToRepository(world, nodeId, repositoryOf(volume, record));
+  return route.kind === "proceed" ? { ...route, volume } : route;
+}
+
+/** Decides whether a node can reach a repository now. */
+export function routeToRepository(
+  { state, presence }: World,
+  nodeId: NodeId,
+  repositoryText: string | undefined,
+): Omit<Extract<BackupStage, { kind: "proceed" }>, "volume"> | Exclude<BackupStage, { kind: "proceed" }> {
   const node = state.node.get(nodeId);
   if (node === undefined) return fail("the node with its data was removed");
-  const repositoryText = repositoryOf(volume, record);
   const repository = repositoryText === undefined ? undefined : parseRepository(repositoryText);
   if (repository === undefined) return fail("it has no backup repository");
   const isDisconnected = (candidate: Node): boolean => presence.get(candidate.id) !== "ready";
   if (isDisconnected(node)) return { kind: "wait", reason: `${node.name} does not answer` };
-  if (repository.kind !== "node") return { kind: "proceed", volume, node, repository };
+  if (repository.kind !== "node") return { kind: "proceed", node, repository };
   const repositoryNode = [...state.node.values()].find(({ name }) => name === repository.node);
   if (repositoryNode === undefined) return fail(`there is no node ${repository.node}, where its backups are`);
   if (isDisconnected(repositoryNode))
     return { kind: "wait", reason: `${repositoryNode.name}, which has its backups, does not answer` };
-  return { kind: "proceed", volume, node, repository, repositoryNode };
+  return { kind: "proceed", node, repository, repositoryNode };
 }
 
 /** Chooses a connected node for reading a volume's backups, preferably the node that has the volume's data. */
-export function chooseReaderNode({ state, presence }: World, id: VolumeBackup["id"]): Node | undefined {
-  const { nodeIds = [] } = state.volumePin.get(id) ?? {};
+export function chooseReaderNode({ state, presence }: World, id: VolumeBackup["id"] | undefined): Node | undefined {
+  const { nodeIds = [] } = state.volumePin.get(id ?? "") ?? {};
   const readyNodes = [...state.node.values()].filter((node) => presence.get(node.id) === "ready");
   return readyNodes.find((node) => nodeIds.includes(node.id)) ?? readyNodes[0];
 }
 
-function fail(reason: string): BackupStage {
+function fail(reason: string): Extract<BackupStage, { kind: "fail" }> {
   return { kind: "fail", reason };
 }

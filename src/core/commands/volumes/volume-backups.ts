@@ -2,15 +2,19 @@
 // result. A run is a stored record, so it survives a coordinator restart. `VolumeBackupController` executes it. Pure.
 
 import { DAMAGE_ADVICE, failedSpanOf, isRepositoryDamage } from "../../facts/volume-backups.ts";
+import { transferOf } from "../../facts/volume-transfers.ts";
+import { deepEqual } from "../../model/canonical.ts";
 import { parseRepository, REPOSITORY_FORMS } from "../../model/backup-repository.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
 import type { EventDraft, Volume } from "../../model/records.ts";
-import type { BackupRun, BackupOperation, VolumeBackup } from "../../model/volume-backup.ts";
+import type { BackupRun, BackupOperation, BackupSource, VolumeBackup } from "../../model/volume-backup.ts";
 import { applyChanges, copyState, type State, type World } from "../../model/world.ts";
 import { type Command, type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { findByNameOrId } from "../resolve.ts";
+import { ownsRepository } from "./backup-ownership.ts";
+import { unclaimedVolume } from "./backup-sources.ts";
 import { resolveDataSource, resolveImportTarget, importVolume } from "./volume-transfers.ts";
 import { forgetData } from "./volumes.ts";
 
@@ -23,13 +27,15 @@ export type BackUpInput = BackupCommandInput & {
   /** The repository, if the Compose file sets none. Defaults to the one used last. */
   readonly repository?: string | undefined;
   readonly node?: string | undefined;
+  /** Back up even if the volume is empty, or new to a repository that has backups. */
+  readonly force?: boolean | undefined;
 };
 
 /**
  * Requests a backup. Throws `conflict` if the source node or the repository is ambiguous or unknown, and `unavailable`
  * if the node is disconnected.
  */
-export function backUpVolume({ ref, repository, node: nodeRef, worldOf }: BackUpInput): Command<Volume> {
+export function backUpVolume({ ref, repository, node: nodeRef, force, worldOf }: BackUpInput): Command<Volume> {
   return (state, context) => {
     const { volume, node } = resolveDataSource(state, { ref, node: nodeRef, worldOf }, "back up");
     const before = backupOf(state, volume.id);
@@ -51,7 +57,12 @@ export function backUpVolume({ ref, repository, node: nodeRef, worldOf }: BackUp
       throw new DavitError("conflict", `${prefix}: it has no backup repository`, {
         hint: `name a repository: davit volume backup ${volume.name} --to NODE:/PATH`,
       });
-    return requestRun(next, volume, { kind: "backup", nodeId: node.id }, context);
+    return requestRun(
+      next,
+      volume,
+      { kind: "backup", nodeId: node.id, ...(force === true ? { isForced: true } : {}) },
+      context,
+    );
   };
 }
 
@@ -73,13 +84,39 @@ export type RestoreInput = BackupCommandInput & {
   readonly snapshot: string;
   /** Defaults to the node that has the volume. Naming another node moves the volume there. */
   readonly node?: string | undefined;
+  /** The backups to read. Defaults to the volume's own. */
+  readonly source?: BackupSource | undefined;
   readonly isConnected: (id: NodeId) => boolean;
 };
+
+/** Creates the volume `ref` and requests its restore. A stack that declares the volume later adopts it. */
+export function restoreNewVolume(input: RestoreInput & { readonly source: BackupSource }): Command<Volume> {
+  return (state, context) => {
+    if ([...state.volume.values()].some(({ name }) => name === input.ref)) return restoreVolume(input)(state, context);
+    const [onlyNode, ...otherNodes] = state.node.values();
+    const node = input.node ?? (otherNodes.length === 0 ? onlyNode?.id : undefined);
+    if (node === undefined)
+      throw new DavitError(
+        "conflict",
+        `cannot restore ${input.ref}: the volume does not exist yet, so it has no node`,
+        {
+          hint: "add --node NODE. The services that mount the volume will run there",
+        },
+      );
+    const changeSet = new ChangeSet();
+    changeSet.create("volume", unclaimedVolume(input.ref, context.newId(), context.nowMs));
+    const { changes } = changeSet.finish(undefined);
+    const next = copyState(state);
+    applyChanges(next, changes);
+    const outcome = restoreVolume({ ...input, node })(next, context);
+    return { ...outcome, changes: [...changes, ...outcome.changes] };
+  };
+}
 
 /** Requests a restore. Throws `in_use` if the volume would move away from a node on which a task still uses it. */
 export function restoreVolume(input: RestoreInput): Command<Volume> {
   return (state, context) => {
-    const { ref, snapshot, node: nodeRef, worldOf } = input;
+    const { ref, snapshot, source, node: nodeRef, worldOf } = input;
     const volume = findByNameOrId("volume", state.volume.values(), ref);
     const prefix = `cannot restore ${volume.name}`;
     const before = backupOf(state, volume.id);
@@ -87,8 +124,10 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
       throw new DavitError("invalid_input", `${prefix}: '${snapshot.slice(0, 80)}' is not a backup ID`, {
         hint: `see them: davit volume snapshots ${volume.name}`,
       });
-    if (repositoryOf(withReadSettings(volume, before), before) === undefined)
-      throw new DavitError("conflict", `${prefix}: it has no backups`, { hint: "see davit volume ls" });
+    if (source === undefined && repositoryOf(withReadSettings(volume, before), before) === undefined)
+      throw new DavitError("conflict", `${prefix}: davit knows no backups of it`, {
+        hint: `if a repository has some, name it: davit volume restore ${volume.name} --from PLACE`,
+      });
     const node = nodeRef === undefined ? undefined : findByNameOrId("node", state.node.values(), nodeRef).id;
     const [primaryNodeId = "", ...otherNodeIds] = state.volumePin.get(volume.id)?.nodeIds ?? [];
     if (node === undefined && otherNodeIds.length === 0 && primaryNodeId !== "" && !input.isConnected(primaryNodeId))
@@ -105,7 +144,8 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
       importInput,
       "restore",
     );
-    return requestRun(before, volume, { kind: "restore", nodeId: target.node.id, snapshot }, context);
+    const run = { kind: "restore", nodeId: target.node.id, snapshot, ...(source && { source }) } as const;
+    return requestRun(before, volume, run, context);
   };
 }
 
@@ -132,13 +172,13 @@ const RUN_PRIORITY: Readonly<Record<BackupOperation, number>> = { verify: 0, bac
 function requestRun(
   before: VolumeBackup,
   volume: Volume,
-  run: Pick<BackupRun, "kind" | "nodeId" | "snapshot">,
+  run: Pick<BackupRun, "kind" | "nodeId" | "snapshot" | "source" | "isForced">,
   { nowMs, newId }: CommandContext,
 ): CommandOutcome<Volume> {
   const { run: activeRun } = before;
   if (activeRun !== undefined && RUN_PRIORITY[activeRun.kind] >= RUN_PRIORITY[run.kind]) {
-    if (activeRun.kind === run.kind && activeRun.snapshot === run.snapshot && activeRun.nodeId === run.nodeId)
-      return unchanged(volume);
+    const fields = ["kind", "snapshot", "nodeId", "source", "isForced"] as const;
+    if (fields.every((field) => deepEqual(activeRun[field], run[field]))) return unchanged(volume);
     if (activeRun.kind !== "backup" || run.kind !== "backup")
       throw new DavitError("conflict", `${volume.name}: a ${activeRun.kind} of it is under way`, {
         hint: `wait until it finishes: davit volume inspect ${volume.name}`,
@@ -187,26 +227,35 @@ export type CompletedBackup = FinishedRun & {
   readonly bytes: number;
   /** A summary for the event, like "2 MiB of 10 MiB were new". */
   readonly description: string;
+  /** The parts of the settings that had no effect, such as a `before` command that did not run. */
+  readonly warnings?: readonly string[];
   /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
   readonly unmarked?: readonly string[];
 };
 
 /** Records a completed backup, even if another run was requested meanwhile. */
 export function recordBackup(backup: CompletedBackup): Update {
-  const { id, runId, nowMs, usedSettings: used, snapshot, bytes, description, unmarked = [] } = backup;
+  const { id, runId, nowMs, usedSettings: used, snapshot, bytes, description, unmarked = [], warnings = [] } = backup;
   return (state) => {
-    const { failedSpan: _span, unmarked: _unmarked, ...rest } = withoutRun(backupOf(state, id), runId, "backup");
+    const {
+      failedSpan: _span,
+      unmarked: _unmarked,
+      inheritedSnapshot: _inherited,
+      ...rest
+    } = withoutRun(backupOf(state, id), runId, "backup");
     const before = rest.used?.repository === used.repository ? rest : withoutDamage(rest);
     const record = {
       ...before,
       used,
-      last: { atMs: nowMs, snapshot, bytes },
+      last: { atMs: nowMs, snapshot, bytes, ...(warnings.length === 0 ? {} : { warnings }) },
       ...(unmarked.length === 0 ? {} : { unmarked }),
     };
     const isDamaged = Object.values(before.failed ?? {}).some(
       ({ atMs, message }) => isRepositoryDamage(message) && atMs >= (before.verified?.atMs ?? 0),
     );
-    const warning = isDamaged ? `; warning: the repository is damaged, and ${DAMAGE_ADVICE}` : "";
+    const warning = [...warnings, ...(isDamaged ? [`the repository is damaged, and ${DAMAGE_ADVICE}`] : [])]
+      .map((text) => `; warning: ${text}`)
+      .join("");
     return saveWithEvent(
       state,
       record,
@@ -235,9 +284,15 @@ export function recordVerification({ id, runId, nowMs, files, bytes }: Completed
 
 /**
  * Records that the restored data is in the staging volume. The volume's services then stop until the data is in place.
+ * `repository` is set if the backup is from the folder with this volume's name.
  */
 export function recordRestoreStaged(
-  { id, runId, snapshot }: FinishedRun & { readonly snapshot?: string },
+  {
+    id,
+    runId,
+    snapshot,
+    repository,
+  }: FinishedRun & { readonly snapshot?: string; readonly repository?: string | undefined },
   input: Pick<RestoreInput, "isConnected" | "worldOf">,
   context: CommandContext,
 ): Update {
@@ -249,7 +304,14 @@ export function recordRestoreStaged(
     const { worldOf } = input;
     const abandonOutcome = abandonOtherData(state, volume, run.nodeId, input, context);
     const importOutcome = importVolume({ ref: id, node: run.nodeId, worldOf })(abandonOutcome.state, context);
-    const finishOutcome = saveWithEvent(state, withoutRun(before, runId, "restore"), "volume.restoring", (name) => {
+    const staged = copyState(abandonOutcome.state);
+    applyChanges(staged, importOutcome.changes);
+    const transferId = transferOf(staged, id)?.id;
+    const record = {
+      ...withoutRun(backupOf(staged, id), runId, "restore"),
+      ...(repository === undefined || transferId === undefined ? {} : { stagedRestore: { transferId, repository } }),
+    };
+    const finishOutcome = saveWithEvent(state, record, "volume.restoring", (name) => {
       return `backup ${snapshot ?? run.snapshot ?? ""} of volume ${name} has arrived on ${state.node.get(run.nodeId ?? "")?.name}`;
     });
     return {
@@ -280,8 +342,12 @@ export function recordRunFailure({ id, runId, nowMs }: FinishedRun, message: str
     const stored = backupOf(state, id);
     const { run } = stored;
     if (run?.id !== runId) return unchanged(undefined);
-    const fromMs = failedSpanOf(stored, state.volume.get(id)?.createdAtMs ?? run.sinceMs)?.fromMs ?? run.sinceMs;
-    const before = run.kind === "backup" ? { ...stored, failedSpan: { fromMs, untilMs: nowMs } } : stored;
+    const volume = state.volume.get(id);
+    const earlierSpan = failedSpanOf(stored, volume?.createdAtMs ?? run.sinceMs);
+    // A backup writes only to a repository that the volume owns. The snapshots in any other are not its failures.
+    const madeNoSnapshot = run.kind === "backup" && !ownsRepository(stored, repositoryOf(volume ?? {}, stored) ?? "");
+    const failedSpan = madeNoSnapshot ? earlierSpan : { fromMs: earlierSpan?.fromMs ?? run.sinceMs, untilMs: nowMs };
+    const before = run.kind === "backup" && failedSpan !== undefined ? { ...stored, failedSpan } : stored;
     const failures = (run.failures ?? 0) + 1;
     if (!isPermanent && failures < MAX_FAILURES) {
       const changeSet = new ChangeSet();
@@ -289,7 +355,10 @@ export function recordRunFailure({ id, runId, nowMs }: FinishedRun, message: str
       return changeSet.finish(undefined);
     }
     const rest = withoutRun(before, runId, run.kind);
-    const record = { ...rest, failed: { ...rest.failed, [run.kind]: { atMs: nowMs, message } } };
+    const record = {
+      ...rest,
+      failed: { ...rest.failed, [run.kind]: { atMs: nowMs, message, ...(madeNoSnapshot && { madeNoSnapshot }) } },
+    };
     const operation = run.kind === "verify" ? "trial restore" : run.kind;
     return saveWithEvent(
       state,

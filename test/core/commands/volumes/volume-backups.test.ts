@@ -1,6 +1,10 @@
 // Tests volume backups: when they are due, which kind of run takes precedence, and how runs succeed or fail.
 
 import { expect, test } from "vitest";
+import { backupHooksOf } from "../../../../src/core/commands/volumes/backup-hooks.ts";
+import { claimRepository } from "../../../../src/core/commands/volumes/backup-ownership.ts";
+import { deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
+import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
 import { nextDueMs, stageOfBackup, startDueBackups } from "../../../../src/core/commands/volumes/due-backups.ts";
 import {
   recordRestoreStaged,
@@ -203,6 +207,9 @@ test("backup commands are rejected with a clear message if the repository is mis
 test("a volume records when a backup attempt failed, even while retries remain, and keeps that time until a backup succeeds", () => {
   const shop = new ShopWithBackups();
   shop.backUp();
+  shop.run(
+    claimRepository(shop.record.id, shop.world.state.volume.get(shop.record.id)?.backup?.repository ?? "", undefined),
+  );
   const fromMs = shop.world.nowMs;
   shop.run(recordRunFailure({ ...shop.currentRun, nowMs: fromMs + 5 }, "unreadable", false));
   expect(shop.record.failedSpan).toEqual({ fromMs, untilMs: fromMs + 5 });
@@ -243,3 +250,23 @@ test.each([
     expect(shop.record.failed !== undefined).toBe(isKept);
   },
 );
+
+test("hooks without a named service run only in the stack that has set them", () => {
+  const shop = new ShopWithBackups({ before: ["true"] });
+  const other = stackOf("audit", [serviceOf("audit", "reader", { replicas: 1, volume: "data" })]);
+  shop.run(deployStack({ ...other, volumes: other.volumes.map((volume) => ({ ...volume, external: true })) }));
+  const [volume = expect.fail("no volume")] = shop.world.state.volume.values();
+  expect(backupHooksOf(shop.world.state, volume).services).toEqual(["shop_db"]);
+});
+
+test("with an agent of davit 0.2.0, a backup proceeds and a restore asks for the upgrade", () => {
+  const shop = new ShopWithBackups({ schedule: HOURLY });
+  const { nodeStatus } = shop.world.state;
+  for (const [id, status] of nodeStatus) nodeStatus.set(id, { ...status, protocol: 4 });
+  shop.startDue(HOUR_MS);
+  const { run = expect.fail("no backup is due") } = shop.record;
+  expect(shop.stage).toBe("backup");
+  expect(stageOfBackup(shop.world.world(), shop.record, { ...run, kind: "restore" })).toMatchObject({
+    reason: expect.stringContaining("davit upgrade"),
+  });
+});

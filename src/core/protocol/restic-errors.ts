@@ -38,7 +38,7 @@ const VANISHED_PATTERN = /^(no such file or directory|not a directory|too many l
 /** Parses a stderr line of `restic backup --json`. Returns undefined unless it is an error about a file. */
 export function parseFileError(line: string): FileError | undefined {
   if (!line.startsWith("{")) return undefined;
-  const { message_type: type, during, item: path = "", error } = JSON.parse(line) as ErrorLine;
+  const { message_type: type, during, item: path = "", error } = parseErrorLine(line);
   if (type !== "error") return undefined;
   const errno = error?.Err;
   const message = error?.message ?? "";
@@ -51,7 +51,7 @@ export function parseFileError(line: string): FileError | undefined {
 }
 
 /**
- * True if the file was deleted or replaced during the backup. `stat` is its birth time and ctime in seconds, or the
+ * For agents of 0.2.0: true if the file was deleted or replaced during the backup. `stat` is its birth time and ctime in seconds, or the
  * error message of stat.
  */
 export function hasVanished(stat: string, backupStartS: number): boolean {
@@ -65,6 +65,15 @@ export function hasVanished(stat: string, backupStartS: number): boolean {
 export function describeFileError({ path, reason }: FileError): string {
   const name = path.replace(/^(.*?\/)??_data\//s, "");
   return reason === "" ? name : `${name} (${reason})`;
+}
+
+/** A line that was cut off counts as an error about a file without a name. */
+function parseErrorLine(line: string): ErrorLine {
+  try {
+    return JSON.parse(line) as ErrorLine;
+  } catch {
+    return { message_type: "error", error: { message: "restic's message is damaged" } };
+  }
 }
 
 function rootCauseOf(message: string): string {

@@ -1,0 +1,128 @@
+// Runs the restic operations that backups need on agents of davit 0.2.0, with shell scripts. Restores and
+// verifications wait for the upgrade.
+
+import { DavitError } from "../../../core/model/errors.ts";
+import type {
+  ResticInput,
+  ResticOperation,
+  ResticResult,
+  SnapshotRequest,
+  SnapshotResult,
+} from "../../../core/protocol/backup-calls.ts";
+import { describeFileError, hasVanished, parseFileError } from "../../../core/protocol/restic-errors.ts";
+import { listFirstItems, parseBackupSummary, parseSnapshots } from "../../../core/protocol/restic-output.ts";
+import { readAsText } from "../../../images/streams.ts";
+import { discardOutput, type HostStream } from "../../agent-client/host-stream.ts";
+import { accessOf, type BackupTarget, type RunRestic } from "../repository-client.ts";
+import type { NodePipe } from "./node-pipes.ts";
+import {
+  backupArgv,
+  connectThroughScript,
+  connectToServer,
+  fileTimesArgv,
+  forgetBackupsArgv,
+  initArgv,
+  markIncompleteArgv,
+  type ResticTarget,
+  resultFile,
+  sftpServerArgv,
+  snapshotsArgv,
+} from "./restic-scripts.ts";
+
+/** Result files are numbered modulo this value. Far fewer files exist at any one time. */
+const MAX_RESULT_FILES = 100;
+
+/** Runs a restic script and returns its result file. */
+type RunScript = (target: BackupTarget, argvOf: (location: ResticTarget) => readonly string[]) => Promise<string>;
+
+export function createLegacyRestic({
+  stream,
+  pipe,
+}: {
+  readonly stream: HostStream;
+  readonly pipe: NodePipe;
+}): RunRestic {
+  let callCount = 0;
+  const run: RunScript = async (target, argvOf) => {
+    const { node, repositoryNode = node } = target;
+    callCount = (callCount + 1) % MAX_RESULT_FILES;
+    const result = resultFile(target.volumeId, callCount);
+    const argv = argvOf({ ...scriptTarget(target), result });
+    const lines = Object.entries(target.secrets).map(([variable, value]) => `${variable}=${value}\n`);
+    const head = new TextEncoder().encode(`${lines.join("")}\n`);
+    if (repositoryNode.id === node.id) await discardOutput(stream(node, argv, [head]));
+    else await pipe({ node, argv, head }, { node: repositoryNode, argv: sftpServerArgv() });
+    return await readAsText(stream(node, ["sh", "-c", 'cat "$1" && rm "$1"', "davit-result", result]));
+  };
+  const noResult = (): null => null;
+  const operations: {
+    readonly [Name in ResticOperation]?: (
+      target: BackupTarget,
+      input: ResticInput<Name>,
+    ) => Promise<ResticResult<Name>>;
+  } = {
+    initRepository: (target, { format }) => run(target, (location) => initArgv(location, format)).then(noResult),
+    listSnapshots: async (target) => parseSnapshots(await run(target, snapshotsArgv), Date.parse),
+    createSnapshot: (target, request) => createSnapshot(stream, run, target, request),
+    markSnapshotIncomplete: (target, { snapshot }) =>
+      run(target, (location) => markIncompleteArgv(location, snapshot)).then(noResult),
+    forgetSnapshots: (target, { keep }) => {
+      const flags = Object.entries(keep).map(([name, count]) => `--keep-${name}=${count}`);
+      return run(target, (location) => forgetBackupsArgv(location, flags)).then(noResult);
+    },
+  };
+  return async (target, name, input) => {
+    const operation = operations[name];
+    if (operation !== undefined) return await operation(target, input);
+    throw new DavitError("not_supported", "an agent is too old for this: run davit upgrade");
+  };
+}
+
+async function createSnapshot(
+  stream: HostStream,
+  run: RunScript,
+  target: BackupTarget,
+  { volume, hooks: { services, before, after } }: SnapshotRequest,
+): Promise<SnapshotResult> {
+  const hasHooks = (before ?? after) !== undefined;
+  const service = hasHooks ? await findRunningService(stream, target, services) : undefined;
+  const commands = service === undefined ? {} : { service, before, after };
+  const output = await run(target, (location) => backupArgv(location, { volume, ...commands }));
+  const [status = "", summary = "", ...errorLines] = output.trimEnd().split("\n");
+  const [code, startS = 0] = status.split(" ").map(Number);
+  const warnings =
+    hasHooks && service === undefined
+      ? ["before and after did not run, because no container runs with the volume"]
+      : [];
+  const result = { ...parseBackupSummary(summary), warnings, notes: [] };
+  if (code === 0) return result;
+  const errors = errorLines.flatMap((line) => parseFileError(line) ?? []);
+  if (errors.length === 0) return { ...result, readFailure: `restic gave no names: ${errorLines.at(-1) ?? ""}` };
+  const unclear = errors.filter(({ kind }) => kind === "unclear");
+  const paths = Buffer.from(unclear.map(({ path }) => `${path}\0`).join(""));
+  const times =
+    unclear.length === 0 ? [] : (await readAsText(stream(target.node, fileTimesArgv(volume), [paths]))).split("\n");
+  const missed = [
+    ...errors.filter(({ kind }) => kind === "unreadable"),
+    ...unclear.filter((_, index) => !hasVanished(times[index] ?? "", startS)),
+  ];
+  return missed.length === 0 ? result : { ...result, readFailure: listFirstItems(missed.map(describeFileError)) };
+}
+
+async function findRunningService(
+  stream: HostStream,
+  { node, name }: BackupTarget,
+  services: readonly string[],
+): Promise<string | undefined> {
+  const argv = ["docker", "ps", "--filter", `volume=${name}`, "--format", '{{.Label "davit.service"}}'];
+  const running = (await readAsText(stream(node, argv))).split("\n");
+  return services.find((service) => running.includes(service));
+}
+
+function scriptTarget(target: BackupTarget): Omit<ResticTarget, "result"> {
+  const { volumeId, label, location } = accessOf(target);
+  const common = { volumeId, label, lockName: `davit-${target.node.id}` };
+  if (location.kind === "direct") return { ...common, connect: "", repository: location.url };
+  const connect = location.kind === "sftp" ? connectToServer(volumeId, location) : connectThroughScript(volumeId);
+  return { ...common, connect, repository: `sftp:davit:${location.path}` };
+}

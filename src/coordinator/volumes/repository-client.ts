@@ -1,0 +1,115 @@
+// Runs single restic operations on a node through its agent. If the repository is on another node, restic is connected
+// to an SFTP server there.
+
+import type { BackupRepository } from "../../core/model/backup-repository.ts";
+import type { Node } from "../../core/model/records.ts";
+import type { FailedBackups } from "../../core/model/volume-backup.ts";
+import type {
+  RepositoryAccess,
+  RepositoryLocation,
+  ResticInput,
+  ResticOperation,
+  ResticResult,
+} from "../../core/protocol/backup-calls.ts";
+import type { PeerRoute, VolumeRequest } from "../../core/protocol/volume-operations.ts";
+import type { HostCommands } from "../../ports/host-shell.ts";
+import type { VolumeOperations } from "../agent-client/volume-operations.ts";
+import type { PeerPipe } from "./peer-pipes.ts";
+import { installRestic, newestCommonFormat } from "./restic-installation.ts";
+
+/** The backups of a volume in a repository, and the node that runs restic. */
+export type BackupTarget = {
+  readonly node: Node;
+  /** The ID of the volume that is backed up or restored. */
+  readonly volumeId: string;
+  /** The name of the volume that the backups were made of. It is also their folder in the repository. */
+  readonly name: string;
+  readonly repository: BackupRepository;
+  /** The node that holds the repository, if it is on a node. */
+  readonly repositoryNode?: Node | undefined;
+  /** Environment variables for restic, with Base64 values. */
+  readonly secrets: Readonly<Record<string, string>>;
+  readonly failedBackups?: FailedBackups;
+  /** True if one of the two nodes has an agent of davit 0.2.0 or earlier. */
+  readonly hasOldAgent?: boolean;
+};
+
+export type RunRestic = <Name extends ResticOperation>(
+  target: BackupTarget,
+  name: Name,
+  input: ResticInput<Name>,
+) => Promise<ResticResult<Name>>;
+
+export type RepositoryClient = {
+  /** Installs restic on the node, unless it is there. */
+  readonly install: (node: Node) => Promise<void>;
+  /** Creates the repository with this format version, unless it exists. */
+  readonly init: (target: BackupTarget, format: number) => Promise<void>;
+  readonly run: RunRestic;
+  /** Returns why backups in the repository's folder would not last, if it is on a node. */
+  readonly folderRisk: (target: BackupTarget) => Promise<string | undefined>;
+  /** Returns the newest repository format that all these nodes can read. */
+  readonly newFormat: (nodes: readonly Node[]) => Promise<number>;
+};
+
+export type RepositoryClientInput = {
+  readonly shell: (node: Node) => HostCommands;
+  readonly operations: VolumeOperations;
+  readonly peerPipe: PeerPipe;
+};
+
+export function createRepositoryClient(
+  { shell, operations, peerPipe }: RepositoryClientInput,
+  runOnOldAgent: RunRestic,
+): RepositoryClient {
+  return {
+    install: (node) => installRestic(shell(node), node.name),
+    run: async <Name extends ResticOperation>(target: BackupTarget, name: Name, input: ResticInput<Name>) => {
+      if (target.hasOldAgent === true) return await runOnOldAgent(target, name, input);
+      const { node, repositoryNode } = target;
+      const access = accessOf(target);
+      const request = (peer?: PeerRoute): VolumeRequest<Name> => ({ access, input, peer }) as VolumeRequest<Name>;
+      const result =
+        access.location.kind !== "peer" || repositoryNode === undefined
+          ? operations.call(node, name, request())
+          : peerPipe(
+              { node, start: (peer, options) => operations.stream(node, name, request(peer), options) },
+              {
+                node: repositoryNode,
+                start: (listener, options) => operations.stream(repositoryNode, "serveSftp", { listener }, options),
+              },
+            );
+      return (await result) as ResticResult<Name>;
+    },
+    init: async (target, format) => {
+      const { node, repositoryNode = node, hasOldAgent } = target;
+      const [access, input] = [accessOf(target), { format }];
+      if (hasOldAgent === true) await runOnOldAgent(target, "initRepository", input);
+      else if (access.location.kind !== "peer") await operations.call(node, "initRepository", { access, input });
+      else {
+        const files = await operations.call(node, "draftRepository", { access, input });
+        await operations.call(repositoryNode, "storeRepository", { path: access.location.path, files });
+      }
+    },
+    folderRisk: async ({ node, name, repository, repositoryNode = node, hasOldAgent }) => {
+      if (hasOldAgent === true || repository.kind === "s3" || repository.kind === "sftp") return undefined;
+      const request = { path: `${repository.path}/${name}`, volume: name };
+      return (await operations.call(repositoryNode, "checkBackupFolder", request)).risk;
+    },
+    newFormat: (nodes) => newestCommonFormat(nodes.map(shell)),
+  };
+}
+
+export function accessOf(target: BackupTarget): RepositoryAccess {
+  const { volumeId, name: label, secrets } = target;
+  return { volumeId, label, secrets, location: locationOf(target) };
+}
+
+function locationOf({ node, name, repository, repositoryNode = node }: BackupTarget): RepositoryLocation {
+  if (repository.kind === "s3") return { kind: "direct", url: `${repository.url}/${name}` };
+  const path = `${repository.path}/${name}`;
+  if (repository.kind !== "sftp")
+    return repositoryNode.id === node.id ? { kind: "direct", url: path } : { kind: "peer", path };
+  const { host, user = "root", port = 22 } = repository;
+  return { kind: "sftp", host, user, port, path };
+}

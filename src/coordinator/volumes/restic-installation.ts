@@ -1,0 +1,46 @@
+// Installs restic from a node's distribution when it is first needed, and finds the repository format that the restic
+// versions of all nodes can read.
+
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { isResticAtLeast } from "../../core/protocol/restic-output.ts";
+import type { HostCommands } from "../../ports/host-shell.ts";
+import { installPackages } from "../../ssh/bootstrap/engine.ts";
+
+/** Format 2 adds compression. */
+const FIRST_VERSION_WITH_FORMAT_2 = 14;
+/** Distributions with dnf have always shipped at least this version. */
+const OLDEST_DNF_VERSION = "0.16";
+
+/** Returns undefined if the program is missing or fails. */
+async function outputOf(host: HostCommands, argv: readonly string[]): Promise<string | undefined> {
+  const { exitCode, stdout } = await host.exec(argv, { root: true });
+  return exitCode === 0 ? stdout : undefined;
+}
+
+export async function installRestic(host: HostCommands, nodeName: string): Promise<void> {
+  if ((await outputOf(host, ["restic", "version"])) !== undefined) return;
+  const hasApt = (await outputOf(host, ["apt-get", "--version"])) !== undefined;
+  try {
+    await installPackages(host, { with: hasApt ? "apt" : "dnf", packages: ["restic"], refresh: false });
+  } catch (cause) {
+    const remedy = hasApt
+      ? `Run apt-get install restic on ${nodeName}`
+      : `Rocky Linux, AlmaLinux and RHEL have restic in EPEL: run dnf install epel-release on ${nodeName}`;
+    throw new DavitError("unavailable", `${reasonOf(cause)}. ${remedy}, or put restic into /usr/local/bin`, { cause });
+  }
+}
+
+/** Returns the version that a host has or would install. Empty if it is not known. */
+async function resticVersionOf(host: HostCommands): Promise<string> {
+  const installed = await outputOf(host, ["restic", "version"]);
+  if (installed !== undefined) return installed;
+  const policy = await outputOf(host, ["apt-cache", "policy", "restic"]);
+  if (policy !== undefined) return /Candidate: (.*)/.exec(policy)?.[1] ?? "";
+  return (await outputOf(host, ["dnf", "--version"])) === undefined ? "" : OLDEST_DNF_VERSION;
+}
+
+/** A host that does not answer counts as one with an old version. */
+export async function newestCommonFormat(hosts: readonly HostCommands[]): Promise<1 | 2> {
+  const versions = await Promise.all(hosts.map((host) => resticVersionOf(host).catch(() => "")));
+  return versions.every((version) => isResticAtLeast(version, FIRST_VERSION_WITH_FORMAT_2)) ? 2 : 1;
+}

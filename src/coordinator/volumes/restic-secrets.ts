@@ -1,0 +1,33 @@
+// Cleans the secrets that restic gets. A secret that was made from a text file ends with a line break, and on Windows
+// may start with a byte order mark. Neither is part of the password that its owner knows. Pure.
+
+import { DavitError } from "../../core/model/errors.ts";
+import { SSH_KEY_VARIABLE } from "../../core/model/volume-backup.ts";
+
+/** Environment variables with Base64 values. */
+type Secrets = Readonly<Record<string, string>>;
+
+/** The UTF-8 byte order mark, with one character for each byte. */
+const BOM_PATTERN = /^\u00EF\u00BB\u00BF/;
+
+/** Throws `invalid_input` if a value is empty. */
+export function cleanSecrets(secrets: Secrets): Secrets {
+  const entries = Object.entries(secrets).map(([variable, encoded]) => {
+    const text = asShellValue(atob(encoded))
+      .replace(BOM_PATTERN, "")
+      .replace(/[\r\n]+$/, "");
+    if (text === "") throw new DavitError("invalid_input", `the secret for ${variable} is empty`);
+    return [variable, btoa(variable === SSH_KEY_VARIABLE ? text.replaceAll("\r\n", "\n") : text)] as const;
+  });
+  return Object.fromEntries(entries);
+}
+
+/** Returns the password as davit 0.2.0 passed it: with a carriage return and a byte order mark, if the secret has them. */
+export function uncleanedPassword(secrets: Secrets): string {
+  return btoa(asShellValue(atob(secrets["RESTIC_PASSWORD"] ?? "")));
+}
+
+/** Drops what a shell drops when it reads a value: NUL bytes and trailing line feeds. */
+function asShellValue(text: string): string {
+  return text.replaceAll("\0", "").replace(/\n+$/, "");
+}

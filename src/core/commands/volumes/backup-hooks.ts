@@ -1,0 +1,16 @@
+// Chooses the services whose containers may run a volume's `before` and `after` commands. Pure.
+
+import type { Volume } from "../../model/records.ts";
+import type { State } from "../../model/world.ts";
+import type { BackupHooks } from "../../protocol/backup-calls.ts";
+import { ownerOf } from "./volume-settings.ts";
+import { mountsVolume } from "./volume-users.ts";
+
+/** The commands come from one stack's Compose file, so they never run in a container of another stack. */
+export function backupHooksOf(state: State, volume: Volume): BackupHooks {
+  const { service, before, after } = volume.backup ?? {};
+  if (service !== undefined) return { services: [service], before, after };
+  const stack = volume.settingsStack ?? ownerOf(volume) ?? volume.stack;
+  const users = [...state.service.values()].filter((user) => user.stack === stack && mountsVolume(state, user, volume));
+  return { services: users.map(({ name }) => name).sort(), before, after };
+}

@@ -1,0 +1,84 @@
+// Tracks the repositories whose backups are known to be earlier states of a volume's data. A volume that is new to a
+// repository with backups must not be backed up there: its snapshot would become the newest one, and retention would
+// remove the backups that the user may be about to restore. Pure.
+
+import type { VolumeId } from "../../model/ids.ts";
+import type { Change } from "../../model/records.ts";
+import type { Snapshot, VolumeBackup } from "../../model/volume-backup.ts";
+import type { VolumeTransfer } from "../../model/volume-transfer.ts";
+import type { State } from "../../model/world.ts";
+import { type CommandOutcome, unchanged } from "../command.ts";
+
+/** Version 0.2.0 stored no list. Its volumes own the repository of their last backup. */
+function ownRepositoriesOf({ ownRepositories, used }: VolumeBackup): readonly string[] {
+  return ownRepositories ?? (used === undefined ? [] : [used.repository]);
+}
+
+export function ownsRepository(record: VolumeBackup, repository: string): boolean {
+  return ownRepositoriesOf(record).some((own) => isSameRepository(own, repository));
+}
+
+function isSameRepository(a: string, b: string): boolean {
+  return a.replace(/\/+$/, "") === b.replace(/\/+$/, "");
+}
+
+/** Returns the ID of the last backup, unless the volume's data was given up since. */
+function lastOwnSnapshot(record: VolumeBackup): string | undefined {
+  return record.used !== undefined && ownsRepository(record, record.used.repository)
+    ? record.last?.snapshot
+    : undefined;
+}
+
+function withOwnRepository(record: VolumeBackup, repository: string): VolumeBackup {
+  if (ownsRepository(record, repository)) return record;
+  return { ...record, ownRepositories: [...ownRepositoriesOf(record), repository] };
+}
+
+/**
+ * Records the ownership before the first backup, so that a repeated run does not take its own snapshot for another
+ * volume's. `newestSnapshot` is the newest complete one that the repository already has.
+ */
+export function claimRepository(
+  id: VolumeId,
+  repository: string,
+  newestSnapshot: string | undefined,
+): (state: State) => CommandOutcome<void> {
+  return (state) => {
+    const record = state.volumeBackup.get(id);
+    if (record === undefined) return unchanged(undefined);
+    const inherited = newestSnapshot === undefined ? {} : { inheritedSnapshot: newestSnapshot };
+    return { ...unchanged(undefined), changes: [put({ ...withOwnRepository(record, repository), ...inherited })] };
+  };
+}
+
+/** Returns why a backup must wait for the user's decision, given the complete snapshots in its repository. */
+export function foreignBackupsRefusal(
+  record: VolumeBackup,
+  { volume, repository }: { readonly volume: string; readonly repository: string },
+  snapshots: readonly Snapshot[],
+): string | undefined {
+  const newest = snapshots.at(-1);
+  if (newest === undefined || record.run?.isForced === true || ownsRepository(record, repository)) return undefined;
+  // The user has moved the volume's own backups to this repository.
+  if (snapshots.some(({ id }) => id === lastOwnSnapshot(record))) return undefined;
+  const found = `${snapshots.length} ${snapshots.length === 1 ? "backup" : "backups"}`;
+  return `the volume is new, but ${repository} has ${found} of an earlier ${volume}, which a new one could push out. To get the data back: davit volume restore ${volume} --from ${repository}. To back up the present data instead: davit volume backup ${volume} --force`;
+}
+
+/** Returns the changes for a volume that gives up its data, and goes on with an empty volume or older data. */
+export function disownRepositories(state: State, id: VolumeId): readonly Change[] {
+  const record = state.volumeBackup.get(id);
+  return record === undefined ? [] : [put({ ...record, ownRepositories: [] })];
+}
+
+/** Returns the changes for a completed transfer. If it has activated a restored backup, the volume owns its repository. */
+export function claimRestoredRepositories(state: State, { id, volumeIds }: VolumeTransfer): readonly Change[] {
+  return volumeIds.flatMap((volumeId) => {
+    const { stagedRestore, ...record } = state.volumeBackup.get(volumeId) ?? { id: volumeId };
+    return stagedRestore?.transferId === id ? [put(withOwnRepository(record, stagedRestore.repository))] : [];
+  });
+}
+
+function put(record: VolumeBackup): Change {
+  return { op: "put", kind: "volumeBackup", record };
+}

@@ -1,0 +1,66 @@
+// Resolves the backups that `--from` and `--from-volume` name. They may belong to a volume that was removed or renamed,
+// so nothing here needs a record of that volume. Pure.
+
+import { parseRepository, REPOSITORY_FORMS } from "../../model/backup-repository.ts";
+import { DavitError } from "../../model/errors.ts";
+import type { Volume } from "../../model/records.ts";
+import type { BackupSource } from "../../model/volume-backup.ts";
+import type { State } from "../../model/world.ts";
+import { VOLUME_NAME } from "../checks/check-spec.ts";
+import { VARIABLE_NAME_PATTERN } from "../checks/check-backups.ts";
+import { PASSWORD_SECRET } from "./backup-secrets.ts";
+
+/** The parts of a source that the user has named. */
+export type BackupSourceInput = Partial<BackupSource>;
+
+/**
+ * Completes the source for the volume `name`. Missing parts come from the settings of the volume that made the backups
+ * or, if that no longer exists, of the volume `name`. Throws `invalid_input` if there is no valid repository.
+ */
+export function resolveBackupSource(state: State, name: string, input: BackupSourceInput): BackupSource {
+  const { volume = name } = input;
+  const known = [volume, name].flatMap((candidate) => knownSettings(state, candidate));
+  const defaults = known.find(({ repository }) => repository === input.repository) ?? known[0];
+  const { repository, password = PASSWORD_SECRET, secretEnv, sshKey } = { ...defaults, ...input };
+  const invalid = (reason: string, hint: string): DavitError =>
+    new DavitError("invalid_input", `cannot read the backups of ${volume}: ${reason}`, { hint });
+  if (!VOLUME_NAME.test(volume)) throw invalid("this is not a volume name", "write its full name, such as shop_data");
+  if (repository === undefined) throw invalid("their repository is not known", "name it with --from PLACE");
+  if (parseRepository(repository) === undefined)
+    throw invalid(`'${repository}' is not a valid backup repository`, `write one of ${REPOSITORY_FORMS}`);
+  const badVariable = Object.keys(secretEnv ?? {}).find((variable) => !VARIABLE_NAME_PATTERN.test(variable));
+  if (badVariable !== undefined) throw invalid(`'${badVariable}' is not a variable name`, "write VARIABLE=SECRET");
+  return {
+    repository,
+    volume,
+    password,
+    ...(secretEnv === undefined ? {} : { secretEnv }),
+    ...(sshKey === undefined ? {} : { sshKey }),
+  };
+}
+
+/** Returns the settings of a volume's last backup, and then those of its Compose file. */
+function knownSettings(state: State, name: string): readonly BackupSourceInput[] {
+  const volume = [...state.volume.values()].find((candidate) => candidate.name === name);
+  if (volume === undefined) return [];
+  return [state.volumeBackup.get(volume.id)?.used, volume.backup].filter((settings) => settings !== undefined);
+}
+
+/** Returns the record for a volume that is restored before its stack is deployed. */
+export function unclaimedVolume(name: string, id: Volume["id"], nowMs: number): Omit<Volume, "index"> {
+  if (!VOLUME_NAME.test(name)) throw new DavitError("invalid_input", `cannot restore ${name}: it is not a volume name`);
+  if (/\.\d+$/.test(name))
+    throw new DavitError("conflict", `cannot restore ${name}: the volume of a replica needs its service`, {
+      hint: "deploy the stack first. davit does not back up its new volumes until they are restored",
+    });
+  return {
+    id,
+    name,
+    driver: "local",
+    driverOpts: {},
+    labels: {},
+    external: false,
+    isUnclaimed: true,
+    createdAtMs: nowMs,
+  };
+}

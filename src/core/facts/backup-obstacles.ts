@@ -1,0 +1,49 @@
+// Finds the reasons why a volume's backups cannot work, as far as the cluster's state shows them. Deployments, `volume
+// ls` and `davit status` report them before the first scheduled backup fails. Pure.
+
+import { parseRepository } from "../model/backup-repository.ts";
+import type { Volume } from "../model/records.ts";
+import type { State } from "../model/world.ts";
+import { uncopyableReason } from "./volume-transfers.ts";
+
+/** Folders that are in memory on every Linux host. Removable disks are mounted below /run/media. */
+const VOLATILE_PATH_PATTERN = /^\/(run(?!\/(media|mount)\/)|var\/run|dev|proc|sys)(\/|$)/;
+
+/** Returns the reasons, each with its remedy. Empty if nothing is known that prevents the backups. */
+export function backupObstacles(state: State, volume: Volume): readonly string[] {
+  const { backup } = volume;
+  if (backup === undefined) return [];
+  const secretNames = new Set([...state.secret.values()].map(({ name }) => name));
+  const missingSecrets = [...new Set([backup.password, backup.sshKey, ...Object.values(backup.secretEnv ?? {})])]
+    .filter((name) => name !== undefined && !secretNames.has(name))
+    .map((name) => `the secret ${name} does not exist: create it with davit secret create ${name}`);
+  const uncopyable = uncopyableReason(volume);
+  const nodeCount = state.volumePin.get(volume.id)?.nodeIds.length ?? 0;
+  return [
+    ...(uncopyable === undefined ? [] : [`davit cannot copy the data, because ${uncopyable}: remove x-davit.backup`]),
+    ...repositoryObstacles(state, volume.name, backup),
+    ...missingSecrets,
+    ...(backup.schedule !== undefined && nodeCount > 1
+      ? [`it has separate data on each of ${nodeCount} nodes: use x-davit.per_replica instead of a global service`]
+      : []),
+  ];
+}
+
+function repositoryObstacles(
+  state: State,
+  volumeName: string,
+  { repository: text, sshKey }: NonNullable<Volume["backup"]>,
+): readonly string[] {
+  const repository = parseRepository(text);
+  if (repository === undefined || repository.kind === "s3") return [];
+  if (repository.kind === "sftp")
+    return sshKey === undefined ? ["an SFTP server needs a key: name its secret in x-davit.backup.ssh_key"] : [];
+  const remedy = "change x-davit.backup.repository";
+  if (repository.kind === "node" && ![...state.node.values()].some(({ name }) => name === repository.node))
+    return [`there is no node ${repository.node}: add it, or ${remedy}`];
+  if (VOLATILE_PATH_PATTERN.test(repository.path))
+    return [`${repository.path} is in memory, so a reboot deletes the backups: ${remedy}`];
+  return `${repository.path}/`.includes(`/docker/volumes/${volumeName}/`)
+    ? [`${repository.path} is inside the volume, so the backups are lost with it: ${remedy}`]
+    : [];
+}

@@ -1,0 +1,115 @@
+// Defines the requests with which the coordinator has an agent run restic on a volume's backup repository. Data only.
+
+import type { Snapshot } from "../model/volume-backup.ts";
+import type { PeerListener, PeerRoute } from "./volume-operations.ts";
+
+/** The folder of one volume in a repository, as the node that runs restic reaches it. */
+export type RepositoryLocation =
+  /** A local path or an S3 URL, in restic's syntax. */
+  | { readonly kind: "direct"; readonly url: string }
+  | {
+      readonly kind: "sftp";
+      readonly host: string;
+      readonly user: string;
+      readonly port: number;
+      readonly path: string;
+    }
+  /** A path on another node. The coordinator connects the request to an SFTP server there. */
+  | { readonly kind: "peer"; readonly path: string };
+
+export type RepositoryAccess = {
+  /** Names the working files on the node. Of the operations that change something, one runs at a time for each ID. */
+  readonly volumeId: string;
+  readonly location: RepositoryLocation;
+  /** The host name in snapshots. It does not change when the volume moves, so the next backup is still incremental. */
+  readonly label: string;
+  /** The environment variables for restic, with Base64 values. */
+  readonly secrets: Readonly<Record<string, string>>;
+};
+
+/** The commands that run before and after a backup, in a running container that mounts the volume. */
+export type BackupHooks = {
+  /** The full names of the services whose containers may run them. */
+  readonly services: readonly string[];
+  readonly before?: readonly string[] | undefined;
+  readonly after?: readonly string[] | undefined;
+};
+
+export type SnapshotRequest = {
+  readonly volume: string;
+  readonly hooks: BackupHooks;
+  /** If true, a volume whose files hold no data is refused with `conflict`. */
+  readonly refuseIfEmpty: boolean;
+};
+
+export type SnapshotResult = {
+  readonly snapshot: string;
+  readonly bytes: number;
+  /** The number of bytes that were not yet in the repository. */
+  readonly addedBytes: number;
+  /** Set if the snapshot lacks files. Names them. */
+  readonly readFailure?: string;
+  /** Parts of the settings that had no effect. */
+  readonly warnings: readonly string[];
+  /** Remarks for the result, such as the error output of a command that succeeded. */
+  readonly notes: readonly string[];
+};
+
+export type RestoreRequest = { readonly volume: string; readonly snapshot: Snapshot };
+
+export type VerifyResult = { readonly files: number; readonly bytes: number };
+
+/** A retention policy, such as `{ daily: 7 }`. */
+export type Retention = Readonly<Record<string, number>>;
+
+/** The operations on a repository. Each opens it once, because a connection to another node can be used only once. */
+export type ResticOperations = {
+  /** Creates the repository with this format version, unless it exists. */
+  initRepository: { input: { readonly format: number }; result: null };
+  /** Removes the locks whose process has ended on this node, or that nobody has renewed for 30 minutes. */
+  unlockRepository: { input: object; result: null };
+  /** Lists the snapshots, oldest first, with the sizes that are known. */
+  listSnapshots: { input: object; result: readonly Snapshot[] };
+  /** Returns the total size of a snapshot's files. */
+  measureSnapshot: { input: { readonly snapshot: string }; result: number };
+  createSnapshot: { input: SnapshotRequest; result: SnapshotResult };
+  markSnapshotIncomplete: { input: { readonly snapshot: string }; result: null };
+  forgetSnapshots: { input: { readonly keep: Retention }; result: null };
+  /** Restores a snapshot into the volume's staging volume. */
+  restoreSnapshot: { input: RestoreRequest; result: null };
+  /** Restores a snapshot temporarily, and compares it with the files that have not changed since. */
+  verifySnapshot: { input: RestoreRequest; result: VerifyResult };
+};
+
+export type ResticOperation = keyof ResticOperations;
+export type ResticInput<Name extends ResticOperation> = ResticOperations[Name]["input"];
+export type ResticResult<Name extends ResticOperation> = ResticOperations[Name]["result"];
+
+/** `peer` is set for a repository on another node. */
+export type ResticRequest<Input> = {
+  readonly access: RepositoryAccess;
+  readonly peer?: PeerRoute;
+  readonly input: Input;
+};
+
+/** `volume` is the name of the volume that is backed up to `path`. */
+export type BackupFolderRequest = { readonly path: string; readonly volume: string };
+/** `risk` says why backups in the folder would not last. */
+export type BackupFolderResponse = { readonly risk?: string };
+
+/** The two files of an empty repository, in Base64. Both are encrypted. */
+export type EmptyRepository = { readonly config: string; readonly keyName: string; readonly key: string };
+
+export type BackupOperations = {
+  [Name in ResticOperation]: { request: ResticRequest<ResticInput<Name>>; result: ResticResult<Name> };
+} & {
+  /** These two take the place of `initRepository` for a repository on another node. */
+  draftRepository: { request: ResticRequest<ResticInput<"initRepository">>; result: EmptyRepository };
+  storeRepository: { request: { readonly path: string; readonly files: EmptyRepository }; result: null };
+  /** Serves this node's files to restic on another node. */
+  serveSftp: { request: { readonly listener: PeerListener }; result: null };
+  checkBackupFolder: { request: BackupFolderRequest; result: BackupFolderResponse };
+};
+
+/** The tag of a snapshot that is incomplete because some files could not be read. */
+export const INCOMPLETE_TAG = "davit-incomplete";

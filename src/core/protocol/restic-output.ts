@@ -1,0 +1,90 @@
+// Parses what restic 0.12 to 0.18 prints. The agent uses it, and so does the coordinator for older agents. Pure.
+
+import type { Snapshot } from "../model/volume-backup.ts";
+import { INCOMPLETE_TAG } from "./backup-calls.ts";
+
+/** The length of the IDs that restic shows. */
+const SHORT_ID_CHARS = 8;
+/** The maximum number of files that an error message lists. */
+const MAX_LISTED_FILES = 3;
+/** restic gives the cause of a failure in its last few lines. */
+const MAX_ERROR_LINES = 3;
+
+type ListedSnapshot = {
+  readonly short_id: string;
+  readonly time: string;
+  readonly tags?: readonly string[];
+  /** Since restic 0.17. */
+  readonly summary?: { readonly total_bytes_processed?: number };
+};
+
+/** Parses the last JSON line. restic 0.12 prints a remark about its cache before it. */
+export function parseLastJsonLine(output: string): unknown {
+  const line = output.split("\n").findLast((candidate) => /^([[{]|null$)/.test(candidate));
+  if (line === undefined) throw new Error(`restic printed no result: ${output.slice(-200)}`);
+  return JSON.parse(line);
+}
+
+/** Parses `restic snapshots --json`. Returns the oldest first. */
+export function parseSnapshots(output: string, parseTime: (iso: string) => number): readonly Snapshot[] {
+  return ((parseLastJsonLine(output) ?? []) as readonly ListedSnapshot[])
+    .map(({ short_id: id, time, tags = [], summary }): Snapshot => ({
+      id,
+      atMs: parseTime(time),
+      ...(summary?.total_bytes_processed === undefined ? {} : { bytes: summary.total_bytes_processed }),
+      ...(tags.includes(INCOMPLETE_TAG) ? { isIncomplete: true } : {}),
+    }))
+    .sort((a, b) => a.atMs - b.atMs);
+}
+
+type Summary = { readonly snapshot_id: string; readonly total_bytes_processed: number; readonly data_added: number };
+
+/** Parses the summary of `restic backup --json`. */
+export function parseBackupSummary(output: string): {
+  readonly snapshot: string;
+  readonly bytes: number;
+  readonly addedBytes: number;
+} {
+  const lines = output.split("\n").filter((line) => line.includes('"message_type":"summary"'));
+  const summary = parseLastJsonLine(lines.join("\n")) as Summary;
+  return {
+    snapshot: summary.snapshot_id.slice(0, SHORT_ID_CHARS),
+    bytes: summary.total_bytes_processed,
+    addedBytes: summary.data_added,
+  };
+}
+
+/** Returns the cause of a failure as one line. Since 0.17, restic wraps the message in JSON if --json is given. */
+export function describeResticFailure(errorOutput: string): string {
+  const lines = errorOutput
+    .split("\n")
+    .flatMap((line) => (line.startsWith("{") ? messageOf(line) : line).split("\n"))
+    .map((line) => line.trim())
+    .filter((line) => line !== "" && !STACK_LINE_PATTERN.test(line));
+  const lockHolder = lines.find((line) => line.includes("already locked"));
+  return lockHolder ?? lines.slice(-MAX_ERROR_LINES).join("; ");
+}
+
+/** Matches the lines of a Go stack trace, which older versions print after some errors. */
+const STACK_LINE_PATTERN = /^(\S+\.(go|s):\d+|(github\.com|golang\.org|main|runtime)[./]\S+)$/;
+
+function messageOf(line: string): string {
+  try {
+    const { message, error } = JSON.parse(line) as { message?: string; error?: { message?: string } | null };
+    return message ?? error?.message ?? "";
+  } catch {
+    return line;
+  }
+}
+
+/** True if a version such as "0.14.0" is at least 0.`minor`. False if the text is no version. */
+export function isResticAtLeast(version: string, minor: number): boolean {
+  const [, foundMajor = "0", foundMinor = "0"] = /(\d+)\.(\d+)/.exec(version) ?? [];
+  return Number(foundMajor) > 0 || Number(foundMinor) >= minor;
+}
+
+/** Formats a list like "a, b, c and 5 more". */
+export function listFirstItems(items: readonly string[], total = items.length): string {
+  const listed = items.slice(0, MAX_LISTED_FILES).join(", ");
+  return total > MAX_LISTED_FILES ? `${listed} and ${total - MAX_LISTED_FILES} more` : listed;
+}

@@ -1,0 +1,56 @@
+// Connects the coordinator's restic client to the agent's real backup operations, or to the scripts for old agents, in a
+// local directory.
+
+import { existsSync, mkdirSync, rmSync } from "node:fs";
+import type { VolumeOperations } from "../../../src/coordinator/agent-client/volume-operations.ts";
+import { createLegacyRestic } from "../../../src/coordinator/volumes/legacy/restic-runner.ts";
+import { createRepositoryClient } from "../../../src/coordinator/volumes/repository-client.ts";
+import { createResticClient, type ResticClient } from "../../../src/coordinator/volumes/restic-client.ts";
+import type { EngineVolume, EngineVolumes, VolumeUser } from "../../../src/ports/engine-volumes.ts";
+import { createSystemClock } from "../../../src/system/clock.ts";
+import { runCaptured } from "../../../workers/agent/volumes/backup/backup-host.ts";
+import { createBackupOperations } from "../../../workers/agent/volumes/backup/operations.ts";
+import type { OperationContext } from "../../../workers/agent/volumes/operation.ts";
+import { localHosts, type LocalNode } from "./local-hosts.ts";
+
+/** `users` are the containers that mount any volume. */
+export function localRestic(host: LocalNode, users: readonly VolumeUser[]): ResticClient {
+  const PATH = `${host.root}/bin:${process.env["PATH"] ?? ""}`;
+  const handlers = createBackupOperations((argv, options) =>
+    runCaptured(argv, { ...options, env: { ...options?.env, PATH } }),
+  );
+  const context: OperationContext = {
+    volumes: folderVolumes(`${host.root}/volumes`, users),
+    clock: createSystemClock(),
+    clusterId: "c",
+    stateDir: `${host.root}/state`,
+    runtimeDir: host.root,
+    input: (async function* () {})(),
+    output: async () => undefined,
+    signal: new AbortController().signal,
+  };
+  const call = (_node: unknown, name: keyof typeof handlers, request: never): unknown =>
+    handlers[name](context, request);
+  const transports = { ...localHosts(host), operations: { call } as VolumeOperations };
+  return createResticClient(createRepositoryClient(transports, createLegacyRestic(transports)));
+}
+
+function folderVolumes(root: string, users: readonly VolumeUser[]): EngineVolumes {
+  const volumeOf = (name: string): EngineVolume => ({
+    name,
+    path: `${root}/${name}/_data`,
+    driver: "local",
+    labels: {},
+    options: {},
+  });
+  return {
+    list: async () => [],
+    inspect: async (name) => (existsSync(volumeOf(name).path) ? volumeOf(name) : undefined),
+    create: async (name) => {
+      mkdirSync(volumeOf(name).path, { recursive: true });
+      return volumeOf(name);
+    },
+    remove: async (name) => rmSync(`${root}/${name}`, { recursive: true, force: true }),
+    users: async () => users,
+  };
+}

@@ -1,0 +1,25 @@
+// Provides programs that Debian 12 lacks or has too old: restic 0.18, and an rclone that can be an S3 server. They are
+// static binaries from conda-forge, kept in the cache that all labs share.
+
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { runCommand } from "./run-command.ts";
+
+const CACHE = process.env["CACHE"] ?? "/var/lib/davit-lab/cache";
+const PACKAGES = { restic: "restic=0.18", rclone: "rclone>=1.65" } as const;
+
+/** Returns the path of the program. LAB_RESTIC and LAB_RCLONE can point to existing binaries. */
+export async function condaProgram(name: keyof typeof PACKAGES): Promise<string> {
+  const variable = `LAB_${name.toUpperCase()}`;
+  const given = process.env[variable];
+  if (given !== undefined) return given;
+  const prefix = join(CACHE, `conda-${name}`);
+  const path = join(prefix, "bin", name);
+  if (existsSync(path)) return path;
+  const argv = ["micromamba", "create", "--yes", "--quiet", "-p", prefix, "-c", "conda-forge", PACKAGES[name]] as const;
+  const failure = await runCommand(argv, { timeoutMs: 600_000 }).then(({ stderr }) => stderr, String);
+  if (existsSync(path)) return path;
+  throw new Error(
+    `this test needs ${PACKAGES[name]}: install micromamba, which fetches it from conda-forge, or name a static binary with ${variable}. micromamba failed: ${failure}`,
+  );
+}

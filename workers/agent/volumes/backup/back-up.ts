@@ -1,0 +1,92 @@
+// Makes one snapshot of a volume, and finds out whether it lacks files. restic's exit code cannot tell: it is 3 both for
+// a file that cannot be read and for one that a program has deleted meanwhile.
+
+import { lstat } from "node:fs/promises";
+import { basename, dirname, resolve } from "node:path";
+import { emptyVolumeRefusal } from "../../../../src/core/facts/volume-backups.ts";
+import { DavitError } from "../../../../src/core/model/errors.ts";
+import type { SnapshotRequest, SnapshotResult } from "../../../../src/core/protocol/backup-calls.ts";
+import { describeFileError, type FileError, parseFileError } from "../../../../src/core/protocol/restic-errors.ts";
+import {
+  describeResticFailure,
+  listFirstItems,
+  parseBackupSummary,
+} from "../../../../src/core/protocol/restic-output.ts";
+import { withHooks } from "./hooks.ts";
+import { type Restic, resticError } from "./restic.ts";
+import { rememberSize } from "./snapshots.ts";
+import { unlessVanished, walk } from "./walk.ts";
+
+const EXIT_INCOMPLETE = 3;
+/** Limits the memory for errors. Further files that may not have been read count as unreadable. */
+const MAX_FILE_ERRORS = 100_000;
+
+export async function backUp(
+  restic: Restic,
+  { volume, hooks, refuseIfEmpty }: SnapshotRequest,
+): Promise<SnapshotResult> {
+  const { host, access, signal } = restic;
+  const path = await dataPathOf(restic, volume);
+  const { result, ...remarks } = await withHooks(
+    host,
+    { volumeId: access.volumeId, volume, hooks, signal },
+    async () => {
+      if (refuseIfEmpty && (await isEmpty(path))) throw new DavitError("conflict", emptyVolumeRefusal(volume));
+      return await createSnapshot(restic, path);
+    },
+  );
+  await rememberSize(restic, result.snapshot, result.bytes);
+  return { ...result, ...remarks };
+}
+
+export async function dataPathOf({ host }: Restic, volume: string): Promise<string> {
+  const path = (await host.volumes.inspect(volume))?.path;
+  if (path !== undefined) return path;
+  throw new DavitError("conflict", `Docker has no volume ${volume}`);
+}
+
+async function isEmpty(path: string): Promise<boolean> {
+  for await (const { stats } of walk(path)) if (stats.isFile() && stats.size > 0) return false;
+  return true;
+}
+
+async function createSnapshot(
+  restic: Restic,
+  path: string,
+): Promise<ReturnType<typeof parseBackupSummary> & { readonly readFailure?: string }> {
+  const startedMs = restic.host.clock.nowMs();
+  const errors: FileError[] = [];
+  let [hasFileError, droppedCount] = [false, 0];
+  // The path is relative, so that the snapshot has the same layout wherever Docker keeps its volumes.
+  const result = await restic.run(["backup", "--json", "--host", restic.access.label, basename(path)], {
+    cwd: dirname(path),
+    onErrorLine: (line) => {
+      const error = parseFileError(line);
+      hasFileError ||= error !== undefined;
+      if (error === undefined || error.kind === "vanished") return;
+      if (errors.length < MAX_FILE_ERRORS) errors.push(error);
+      else droppedCount++;
+    },
+  });
+  if (result.exitCode !== 0 && result.exitCode !== EXIT_INCOMPLETE) throw resticError(result);
+  const summary = parseBackupSummary(result.stdout);
+  if (result.exitCode !== 0 && !hasFileError)
+    return { ...summary, readFailure: `restic gave no names: ${describeResticFailure(result.errorTail)}` };
+  const missed: string[] = [];
+  for (const error of errors)
+    if (error.kind === "unreadable" || !(await hasVanished(resolve(dirname(path), error.path), startedMs)))
+      missed.push(describeFileError(error));
+  const total = missed.length + droppedCount;
+  return total === 0 ? summary : { ...summary, readFailure: listFirstItems(missed, total) };
+}
+
+/** True if the file was deleted or replaced since `startedMs`. */
+async function hasVanished(path: string, startedMs: number): Promise<boolean> {
+  try {
+    const stats = await unlessVanished(lstat(path));
+    // A birth time of 0 means that the file system does not record it.
+    return stats === undefined || (stats.birthtimeMs || stats.ctimeMs) >= startedMs;
+  } catch {
+    return false;
+  }
+}

@@ -1,0 +1,38 @@
+// Defines what backup operations need from their node, so that tests can run them in a temporary folder.
+
+import type { VolumeHost } from "../operation.ts";
+import { runProgram } from "../program.ts";
+
+export type RunOptions = {
+  readonly env?: Readonly<Record<string, string>>;
+  readonly cwd?: string;
+  /** Aborting it kills the program, and the call rejects. */
+  readonly signal?: AbortSignal;
+  /** Only this much of the end of the standard output is kept. */
+  readonly maxOutputChars?: number;
+  readonly onErrorLine?: (line: string) => void;
+};
+
+/** `errorTail` is the last part of the standard error. */
+export type RunResult = { readonly exitCode: number; readonly stdout: string; readonly errorTail: string };
+
+export type BackupHost = VolumeHost & { readonly run: typeof runCaptured };
+
+/** Limits the memory for a program's output. The result is at its end. */
+const MAX_OUTPUT_CHARS = 16 * 1024 * 1024;
+
+/** Runs a program to its end and returns its output. The exit code is 127 if it is missing. */
+export async function runCaptured(argv: readonly string[], options: RunOptions = {}): Promise<RunResult> {
+  const { onErrorLine, maxOutputChars = MAX_OUTPUT_CHARS, ...rest } = options;
+  const decoder = new TextDecoder();
+  let stdout = "";
+  const { exitCode, errors } = await runProgram(argv, {
+    ...rest,
+    output: (bytes) => void (stdout = (stdout + decoder.decode(bytes, { stream: true })).slice(-maxOutputChars)),
+    ignoreError: (line) => {
+      onErrorLine?.(line);
+      return false;
+    },
+  });
+  return { exitCode, stdout, errorTail: errors.join("\n") };
+}

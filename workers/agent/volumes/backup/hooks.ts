@@ -1,0 +1,127 @@
+// Runs the `before` and `after` commands of a backup in a container. `after` must run however the backup ends, or a
+// database would stay in backup mode. So a systemd unit outside the agent runs it if the agent dies first.
+
+import { rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
+import type { BackupHooks } from "../../../../src/core/protocol/backup-calls.ts";
+import type { BackupHost, RunResult } from "./backup-host.ts";
+
+/** How long a command may go on after its backup was cancelled. Docker cannot kill it, so davit only stops waiting. */
+const CANCEL_GRACE_MS = 60_000;
+const MAX_OUTPUT_CHARS = 300;
+
+/** Shells that fail a pipe if any of its commands fails. The options make bash behave like Debian's `sh`. */
+const PIPEFAIL_SHELLS = [
+  ["sh", "-o", "pipefail", "-c"],
+  ["bash", "--posix", "-O", "xpg_echo", "-o", "pipefail", "-c"],
+] as const;
+
+export type HookInput = {
+  readonly volumeId: string;
+  readonly volume: string;
+  readonly hooks: BackupHooks;
+  readonly signal: AbortSignal;
+};
+
+type Remarks = { readonly warnings: string[]; readonly notes: string[] };
+type Container = Remarks & { readonly host: BackupHost; readonly id: string; readonly signal: AbortSignal };
+
+/** Runs `before`, `action` and `after`. Rejects if one of them fails. */
+export async function withHooks<Result>(
+  host: BackupHost,
+  { volumeId, volume, hooks, signal }: HookInput,
+  action: () => Promise<Result>,
+): Promise<Remarks & { readonly result: Result }> {
+  const names = (["before", "after"] as const).filter((name) => hooks[name] !== undefined);
+  if (names.length === 0) return { result: await action(), warnings: [], notes: [] };
+  const id = await findContainer(host, volume, hooks.services);
+  if (id === undefined) {
+    const reason = `no container of ${hooks.services.join(" or ") || "its stack"} runs with the volume`;
+    return { result: await action(), warnings: [`${names.join(" and ")} did not run, because ${reason}`], notes: [] };
+  }
+  const container: Container = { host, id, signal, warnings: [], notes: [] };
+  const before = hooks.before && (await withPipefail(container, "before", hooks.before));
+  const after = hooks.after && (await withPipefail(container, "after", hooks.after));
+  const disarm = after && (await armGuard(host, volumeId, [id, ...after]));
+  const [outcome] = await Promise.allSettled([runHook(container, "before", before).then(action)]);
+  const [cleanup] = await Promise.allSettled([runHook(container, "after", after).finally(disarm)]);
+  if (outcome.status === "rejected" && cleanup.status === "rejected")
+    throw new DavitError("unavailable", `${reasonOf(outcome.reason)}; ${reasonOf(cleanup.reason)}`);
+  if (outcome.status === "rejected") throw outcome.reason;
+  if (cleanup.status === "rejected") throw cleanup.reason;
+  return { result: outcome.value, warnings: container.warnings, notes: container.notes };
+}
+
+async function findContainer(
+  host: BackupHost,
+  volume: string,
+  services: readonly string[],
+): Promise<string | undefined> {
+  const running = (await host.volumes.users(volume)).filter(({ state }) => state === "running");
+  return services.flatMap((service) => running.filter(({ labels }) => labels["davit.service"] === service))[0]?.id;
+}
+
+/** Returns the command with a shell that notices failures inside a pipe, if it has a pipe and the container has one. */
+async function withPipefail(container: Container, name: string, argv: readonly string[]): Promise<readonly string[]> {
+  const [program, flag, text = "", ...args] = argv;
+  if (program !== "sh" || flag !== "-c" || !/(?<!\|)\|(?!\|)/.test(text)) return argv;
+  for (const shell of PIPEFAIL_SHELLS)
+    if ((await exec(container, [...shell, ":"])).exitCode === 0) return [...shell, text, ...args];
+  container.warnings.push(
+    `a failure inside the pipe of ${name} would not be noticed, because the container has no shell with pipefail: write it without a pipe`,
+  );
+  return argv;
+}
+
+async function runHook(container: Container, name: string, argv: readonly string[] | undefined): Promise<void> {
+  if (argv === undefined) return;
+  const { exitCode, stdout, errorTail } = await exec(container, argv);
+  if (exitCode !== 0) {
+    const output = lastLines(errorTail) || lastLines(stdout) || "it printed nothing";
+    throw new DavitError("unavailable", `the command ${name} the backup failed with exit code ${exitCode}: ${output}`);
+  }
+  if (errorTail.trim() !== "") container.notes.push(`${name} printed: ${lastLines(errorTail)}`);
+}
+
+/** Outlasts a cancelled backup for a while, so that `after` runs, and does not overtake `before`. */
+async function exec({ host, id, signal }: Container, argv: readonly string[]): Promise<RunResult> {
+  const grace = new AbortController();
+  let timer: { cancel(): void } | undefined;
+  const startGrace = (): void => void (timer = host.clock.after(CANCEL_GRACE_MS, () => grace.abort()));
+  if (signal.aborted) startGrace();
+  else signal.addEventListener("abort", startGrace);
+  try {
+    return await host.run(["docker", "exec", id, ...argv], { signal: grace.signal, maxOutputChars: MAX_OUTPUT_CHARS });
+  } finally {
+    signal.removeEventListener("abort", startGrace);
+    timer?.cancel();
+  }
+}
+
+function lastLines(output: string): string {
+  return output.trim().split("\n").slice(-2).join("; ").slice(-MAX_OUTPUT_CHARS);
+}
+
+/**
+ * Starts a unit that waits for the agent to die and then runs `docker exec` with these arguments. It reads them from a
+ * file, so nothing needs quoting. Returns a function that cancels it.
+ */
+async function armGuard(host: BackupHost, volumeId: string, execArgs: readonly string[]): Promise<() => Promise<void>> {
+  const unit = `davit-backup-${volumeId}`;
+  const argsFile = join(host.runtimeDir, `${unit}.after`);
+  // The unit of a killed agent may still be running its command.
+  await host.run(["systemctl", "stop", unit]);
+  await writeFile(argsFile, execArgs.map((arg) => `${arg}\0`).join(""), { mode: 0o600 });
+  const properties = ["TimeoutStopSec=1h", `ExecStopPost=/usr/bin/xargs -0 -r -a ${argsFile} docker exec`];
+  const options = ["--quiet", "--collect", "--unit", unit, ...properties.flatMap((property) => ["-p", property])];
+  const waitForAgent = ["tail", `--pid=${process.pid}`, "-f", "/dev/null"];
+  const { exitCode, errorTail } = await host.run(["systemd-run", ...options, ...waitForAgent]);
+  if (exitCode !== 0)
+    throw new DavitError("unavailable", `cannot ensure that the command after the backup runs: ${errorTail.trim()}`);
+  return async () => {
+    await writeFile(argsFile, "");
+    await host.run(["systemctl", "stop", unit]);
+    await rm(argsFile, { force: true });
+  };
+}

@@ -1,0 +1,82 @@
+// Binds each backup operation to its implementation, and connects restic to a repository on another node.
+
+import { existsSync } from "node:fs";
+import { DavitError } from "../../../../src/core/model/errors.ts";
+import type { BackupOperations, ResticRequest } from "../../../../src/core/protocol/backup-calls.ts";
+import type { OperationContext, VolumeOperation } from "../operation.ts";
+import { servePeer, withPeerCommand } from "../peer-pipe.ts";
+import { backUp } from "./back-up.ts";
+import { runCaptured } from "./backup-host.ts";
+import { checkBackupFolder } from "./check-folder.ts";
+import { draftRepository, storeRepository } from "./remote-init.ts";
+import { type Restic, withRestic } from "./restic.ts";
+import { restoreSnapshot, verifySnapshot } from "./restore.ts";
+import { forgetSnapshots, initRepository, listSnapshots, markIncomplete, measureSnapshot } from "./snapshots.ts";
+
+const SFTP_SERVER_FOLDERS = ["/usr/lib/openssh", "/usr/libexec/openssh", "/usr/lib/ssh", "/usr/libexec"];
+
+type Operation<Input, Result> = (context: OperationContext, request: ResticRequest<Input>) => Promise<Result>;
+
+/** `run` starts the programs. */
+export function createBackupOperations(run = runCaptured): {
+  readonly [Name in keyof BackupOperations]: VolumeOperation<Name>;
+} {
+  const restic =
+    <Input, Result>(action: (restic: Restic, input: Input) => Promise<Result>): Operation<Input, Result> =>
+    (context, { access, peer, input }) => {
+      const start = (peerCommand?: string): Promise<Result> =>
+        withRestic({ ...context, run }, { access, signal: context.signal, peerCommand }, (open) => action(open, input));
+      return peer === undefined ? start() : withPeerCommand(context, peer, start);
+    };
+  const exclusive = createVolumeLocks();
+  const noResult = (): null => null;
+  return {
+    initRepository: restic((open, { format }) => initRepository(open, format).then(noResult)),
+    draftRepository: (context, { access, input }) =>
+      draftRepository({ ...context, run }, { access, signal: context.signal }, input.format),
+    storeRepository: (_context, { path, files }) => storeRepository(path, files).then(noResult),
+    unlockRepository: restic((open) => open.mustRun(["unlock"]).then(noResult)),
+    listSnapshots: restic(listSnapshots),
+    measureSnapshot: restic((open, { snapshot }) => measureSnapshot(open, snapshot)),
+    createSnapshot: exclusive(restic(backUp)),
+    markSnapshotIncomplete: restic((open, { snapshot }) => markIncomplete(open, snapshot).then(noResult)),
+    forgetSnapshots: restic((open, { keep }) => forgetSnapshots(open, keep).then(noResult)),
+    restoreSnapshot: exclusive(restic((open, input) => restoreSnapshot(open, input).then(noResult))),
+    verifySnapshot: exclusive(restic(verifySnapshot)),
+    checkBackupFolder: ({ volumes }, request) => checkBackupFolder(volumes, request),
+    // restic reports what went wrong in a session, so the server's exit code adds nothing.
+    serveSftp: async (context, { listener }) =>
+      await servePeer(context, listener, [findSftpServer(), "-u", "077"]).then(noResult),
+  };
+}
+
+/**
+ * Returns a wrapper that runs one operation at a time for each volume. The coordinator never starts two, so an earlier
+ * one has lost its connection. It is cancelled, and the new one waits for its cleanup and its `after` command.
+ */
+function createVolumeLocks(): <Input, Result>(operation: Operation<Input, Result>) => Operation<Input, Result> {
+  const active = new Map<string, { readonly abort: AbortController; readonly ended: Promise<unknown> }>();
+  return (operation) => async (context, request) => {
+    const { volumeId } = request.access;
+    const earlier = active.get(volumeId);
+    earlier?.abort.abort();
+    const abort = new AbortController();
+    const signal = AbortSignal.any([context.signal, abort.signal]);
+    const result = Promise.resolve(earlier?.ended).then(() => {
+      signal.throwIfAborted();
+      return operation({ ...context, signal }, request);
+    });
+    active.set(volumeId, { abort, ended: result.catch(() => undefined) });
+    try {
+      return await result;
+    } finally {
+      if (active.get(volumeId)?.abort === abort) active.delete(volumeId);
+    }
+  };
+}
+
+function findSftpServer(): string {
+  const path = SFTP_SERVER_FOLDERS.map((folder) => `${folder}/sftp-server`).find((candidate) => existsSync(candidate));
+  if (path !== undefined) return path;
+  throw new DavitError("conflict", "the program sftp-server is missing: install openssh-sftp-server");
+}

@@ -1,0 +1,156 @@
+// Runs restic on one repository. Passwords and keys reach it through its environment or through files in memory, so
+// they never appear in a process list.
+
+import { isUtf8 } from "node:buffer";
+import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { DavitError } from "../../../../src/core/model/errors.ts";
+import { SSH_KEY_VARIABLE } from "../../../../src/core/model/volume-backup.ts";
+import type { RepositoryAccess } from "../../../../src/core/protocol/backup-calls.ts";
+import { describeResticFailure, isResticAtLeast } from "../../../../src/core/protocol/restic-output.ts";
+import type { BackupHost, RunOptions, RunResult } from "./backup-host.ts";
+
+export type Restic = {
+  readonly host: BackupHost;
+  readonly access: RepositoryAccess;
+  /** The volume's working directory, which is kept between runs. */
+  readonly workDir: string;
+  readonly signal: AbortSignal;
+  readonly run: (args: readonly string[], options?: Pick<RunOptions, "cwd" | "onErrorLine">) => Promise<RunResult>;
+  /** Returns the standard output, and rejects with restic's message unless it exits with 0. */
+  readonly mustRun: (args: readonly string[]) => Promise<string>;
+  /** Like `run`, but gives up early on a server that does not answer. restic would retry for 15 minutes. */
+  readonly runOrGiveUp: (args: readonly string[]) => Promise<RunResult>;
+  /** True if the installed version is at least 0.`minor`. */
+  readonly isAtLeast: (minor: number) => Promise<boolean>;
+};
+
+export type ResticSession = {
+  readonly access: RepositoryAccess;
+  readonly signal: AbortSignal;
+  /** For a repository on another node: the command whose standard input and output reach its SFTP server. */
+  readonly peerCommand?: string | undefined;
+};
+
+/** Calls `action`, and then deletes the files with secrets. */
+export async function withRestic<Result>(
+  host: BackupHost,
+  session: ResticSession,
+  action: (restic: Restic) => Promise<Result>,
+): Promise<Result> {
+  const { access, signal } = session;
+  const workDir = join(host.stateDir, "backups", access.volumeId);
+  await mkdir(workDir, { recursive: true, mode: 0o700 });
+  const secretsDir = await createSecretsDir(host);
+  try {
+    const { prefix, env } = await provideSecrets(access, secretsDir);
+    const common = [...prefix, "restic", "--cache-dir", join(host.stateDir, "restic"), "--cleanup-cache"];
+    const argv = [...common, ...repositoryArgs(host, session, secretsDir)];
+    const run: Restic["run"] = (args, options) => host.run([...argv, ...args], { ...options, env, signal });
+    const mustRun: Restic["mustRun"] = async (args) => {
+      const result = await run(args);
+      if (result.exitCode !== 0) throw resticError(result);
+      return result.stdout;
+    };
+    const runOrGiveUp: Restic["runOrGiveUp"] = (args) =>
+      host.run([...argv, ...args], { env, ...abortAfterRetries(signal) });
+    const isAtLeast = async (minor: number): Promise<boolean> =>
+      isResticAtLeast((await host.run(["restic", "version"], { signal })).stdout, minor);
+    return await action({ host, access, workDir, signal, run, mustRun, runOrGiveUp, isAtLeast });
+  } finally {
+    await rm(secretsDir, { recursive: true, force: true });
+  }
+}
+
+/** restic waits about half a minute in total before this many retries. */
+const MAX_RETRIES = 5;
+
+function abortAfterRetries(signal: AbortSignal): Pick<RunOptions, "signal" | "onErrorLine"> {
+  const abort = new AbortController();
+  let retries = 0;
+  return {
+    signal: AbortSignal.any([signal, abort.signal]),
+    onErrorLine: (line) => {
+      const reason = /returned error, retrying after \S+ (.*)/.exec(line)?.[1];
+      if (reason !== undefined && ++retries >= MAX_RETRIES)
+        abort.abort(new DavitError("unavailable", `cannot read the repository: ${reason}`));
+    },
+  };
+}
+
+export function resticError({ exitCode, errorTail }: RunResult): DavitError {
+  return new DavitError("unavailable", describeResticFailure(errorTail) || `restic exited with code ${exitCode}`);
+}
+
+/** Also deletes the folders that a killed agent has left. */
+async function createSecretsDir({ runtimeDir }: BackupHost): Promise<string> {
+  const parent = join(runtimeDir, "backup-secrets");
+  const prefix = `${process.pid}-`;
+  await mkdir(parent, { recursive: true, mode: 0o700 });
+  for (const name of await readdir(parent))
+    if (!name.startsWith(prefix)) await rm(join(parent, name), { recursive: true, force: true });
+  return await mkdtemp(join(parent, prefix));
+}
+
+/**
+ * Starts a program with the password from the file "$0". Only a shell can put bytes that are not UTF-8 into an
+ * environment, and restic's own --password-file would trim a password that begins or ends with a space.
+ */
+const BINARY_PASSWORD_COMMAND = 'RESTIC_PASSWORD=$(cat "$0") exec "$@"';
+
+async function provideSecrets(
+  { secrets }: RepositoryAccess,
+  secretsDir: string,
+): Promise<{ readonly prefix: readonly string[]; readonly env: Readonly<Record<string, string>> }> {
+  const env: Record<string, string> = { RESTIC_PROGRESS_FPS: "0.1" };
+  let prefix: readonly string[] = [];
+  for (const [variable, encoded] of Object.entries(secrets)) {
+    const value = Buffer.from(encoded, "base64");
+    if (variable === SSH_KEY_VARIABLE)
+      await writeFile(join(secretsDir, "key"), `${value.toString()}\n`, { mode: 0o600 });
+    else if (variable === "RESTIC_PASSWORD" && !isUtf8(value)) {
+      await writeFile(join(secretsDir, "password"), value, { mode: 0o600 });
+      prefix = ["sh", "-c", BINARY_PASSWORD_COMMAND, join(secretsDir, "password")];
+    } else env[variable] = value.toString();
+  }
+  return { prefix, env };
+}
+
+function repositoryArgs(host: BackupHost, session: ResticSession, secretsDir: string): readonly string[] {
+  const { location } = session.access;
+  if (location.kind === "direct") return ["--repo", location.url];
+  const command =
+    location.kind === "peer" ? (session.peerCommand ?? "") : sshArgv(host, location, secretsDir).join(" ");
+  return ["--repo", `sftp:davit:${location.path}`, "-o", `sftp.command=${command}`];
+}
+
+/** The server's host key is trusted on first use and must match from then on. */
+function sshArgv(
+  { stateDir }: BackupHost,
+  { host, user, port }: Extract<RepositoryAccess["location"], { kind: "sftp" }>,
+  secretsDir: string,
+): readonly string[] {
+  const options = [
+    "IdentitiesOnly=yes",
+    "BatchMode=yes",
+    "StrictHostKeyChecking=accept-new",
+    "ConnectTimeout=30",
+    "ServerAliveInterval=30",
+    `UserKnownHostsFile=${stateDir}/backups/known_hosts`,
+  ].flatMap((option) => ["-o", option]);
+  return [
+    "ssh",
+    "-F",
+    "none",
+    "-i",
+    join(secretsDir, "key"),
+    ...options,
+    "-p",
+    `${port}`,
+    "-l",
+    user,
+    host,
+    "-s",
+    "sftp",
+  ];
+}

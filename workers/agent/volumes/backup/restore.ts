@@ -1,0 +1,117 @@
+// Restores a snapshot into a Docker volume beside the real one: into the staging volume for a restore, or into a
+// temporary volume for a verification. Neither touches the volume's data.
+
+import { readdir } from "node:fs/promises";
+import { basename, dirname } from "node:path";
+import { DavitError } from "../../../../src/core/model/errors.ts";
+import type { VolumeId } from "../../../../src/core/model/ids.ts";
+import { stagingName } from "../../../../src/core/model/staging-volume.ts";
+import type { RestoreRequest, VerifyResult } from "../../../../src/core/protocol/backup-calls.ts";
+import { listFirstItems } from "../../../../src/core/protocol/restic-output.ts";
+import { availableSpace } from "../space.ts";
+import { createStaging, discardStaging } from "../staging.ts";
+import { dataPathOf } from "./back-up.ts";
+import { findDifferences } from "./compare.ts";
+import { type Restic, resticError } from "./restic.ts";
+import { walk } from "./walk.ts";
+
+/** Tolerance for file timestamps. The kernel's clock for them can lag by one tick. */
+const CLOCK_TICK_MS = 20;
+/** restic 0.15 is the first version that can restore the holes of sparse files. */
+const FIRST_VERSION_WITH_SPARSE = 15;
+const BLOCK_BYTES = 512;
+const MEBIBYTE = 1024 * 1024;
+
+/** Resolves once the data is on disk. An incomplete restore is deleted, because it may have filled the disk. */
+export async function restoreSnapshot(restic: Restic, request: RestoreRequest): Promise<void> {
+  const { host, access, signal } = restic;
+  const staging = stagingName("incoming", access.volumeId as VolumeId);
+  try {
+    const path = await createStaging(host, staging);
+    await restoreInto(restic, request, path, []);
+    const { exitCode, errorTail } = await host.run(["sync", "-f", path], { signal });
+    if (exitCode !== 0) throw new DavitError("unavailable", `cannot write the restored data to disk: ${errorTail}`);
+  } catch (error) {
+    await discardStaging(host, staging).catch(() => undefined);
+    throw error;
+  }
+}
+
+/** Rejects with `conflict` if the restored data differs from files that have not changed since the backup. */
+export async function verifySnapshot(restic: Restic, request: RestoreRequest): Promise<VerifyResult> {
+  const { host, access, signal } = restic;
+  const { volume, snapshot } = request;
+  const volumePath = await dataPathOf(restic, volume);
+  const trial = `davit-trial-${access.volumeId}`;
+  await host.volumes.remove(trial);
+  try {
+    const { path: restoredPath } = await host.volumes.create(trial, { "davit.cluster": host.clusterId });
+    await restoreInto(restic, request, restoredPath, ["--verify"]);
+    const unchangedSinceMs = snapshot.atMs - CLOCK_TICK_MS;
+    const differences = await findDifferences({ volumePath, restoredPath, unchangedSinceMs, signal });
+    if (differences.length > 0)
+      throw new DavitError(
+        "conflict",
+        `backup ${snapshot.id} differs from the volume in files that have not changed since: ${listFirstItems(differences)}. Make a new backup and verify it`,
+      );
+    const { files, bytes } = await measureFiles(restoredPath);
+    return { files, bytes };
+  } finally {
+    await host.volumes.remove(trial);
+  }
+}
+
+async function restoreInto(
+  restic: Restic,
+  request: RestoreRequest,
+  path: string,
+  flags: readonly string[],
+): Promise<void> {
+  const { id } = request.snapshot;
+  const keepsHoles = await restic.isAtLeast(FIRST_VERSION_WITH_SPARSE);
+  await checkRoom(restic, request, path, keepsHoles);
+  const parent = dirname(path);
+  const expectedNames = await readdir(parent);
+  const result = await restic.run(["restore", id, ...flags, ...(keepsHoles ? ["--sparse"] : []), "--target", parent]);
+  // restic 0.12 exits with 0 even if it could not restore a file.
+  if (result.exitCode !== 0 || result.errorTail.includes("ignoring error")) throw resticError(result);
+  if ((await readdir(parent)).some((name) => !expectedNames.includes(name)))
+    throw new DavitError(
+      "conflict",
+      `davit did not make backup ${id}: its files are not in a folder ${basename(path)}`,
+    );
+}
+
+/** The size of a snapshot includes the holes of sparse files. They are estimated from the volume's present files. */
+async function checkRoom(
+  restic: Restic,
+  { volume, snapshot }: RestoreRequest,
+  path: string,
+  keepsHoles: boolean,
+): Promise<void> {
+  const { bytes = 0 } = snapshot;
+  const { bytes: roomBytes } = await availableSpace(path);
+  if (bytes <= roomBytes) return;
+  const volumePath = (await restic.host.volumes.inspect(volume))?.path;
+  const holeBytes = volumePath === undefined ? 0 : (await measureFiles(volumePath)).holeBytes;
+  const fitsWithHoles = bytes - holeBytes <= roomBytes;
+  if (fitsWithHoles && keepsHoles) return;
+  const remedy = fitsWithHoles
+    ? "This restic fills the holes of sparse files: install restic 0.15 or newer as /usr/local/bin/restic"
+    : "Free some space there";
+  throw new DavitError(
+    "conflict",
+    `the disk has room for ${Math.floor(roomBytes / MEBIBYTE)} MiB, and the data needs ${Math.ceil(bytes / MEBIBYTE)} MiB. ${remedy}`,
+  );
+}
+
+async function measureFiles(path: string): Promise<VerifyResult & { readonly holeBytes: number }> {
+  const total = { files: 0, bytes: 0, holeBytes: 0 };
+  for await (const { stats } of walk(path)) {
+    if (!stats.isFile()) continue;
+    total.files++;
+    total.bytes += stats.blocks * BLOCK_BYTES;
+    total.holeBytes += Math.max(0, stats.size - stats.blocks * BLOCK_BYTES);
+  }
+  return total;
+}

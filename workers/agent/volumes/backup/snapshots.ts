@@ -1,0 +1,71 @@
+// Creates a repository, and lists, marks and removes its snapshots. Before 0.17, restic does not store the size of a
+// snapshot, and measuring one takes a second or more, so the node remembers the sizes.
+
+import { readFile, stat, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import type { Snapshot } from "../../../../src/core/model/volume-backup.ts";
+import { INCOMPLETE_TAG, type Retention } from "../../../../src/core/protocol/backup-calls.ts";
+import { parseLastJsonLine, parseSnapshots } from "../../../../src/core/protocol/restic-output.ts";
+import { type Restic, resticError } from "./restic.ts";
+import { unlessVanished } from "./walk.ts";
+
+const MAX_REMEMBERED_SIZES = 2_000;
+/** Freeing space takes long, so once a week is enough. */
+const PRUNE_INTERVAL_MS = 7 * 86_400_000;
+
+export async function initRepository(restic: Restic, format: number): Promise<void> {
+  // Earlier versions know only the first format, and have no option for it.
+  const result = await restic.runOrGiveUp([
+    "init",
+    ...((await restic.isAtLeast(14)) ? [`--repository-version=${format}`] : []),
+  ]);
+  if (result.exitCode !== 0 && !/already (exists|initialized)/.test(result.errorTail)) throw resticError(result);
+}
+
+export async function listSnapshots(restic: Restic): Promise<readonly Snapshot[]> {
+  const result = await restic.runOrGiveUp(["snapshots", "--no-lock", "--json", "--host", restic.access.label]);
+  if (result.exitCode !== 0) throw resticError(result);
+  const sizes = await readSizes(restic);
+  return parseSnapshots(result.stdout, Date.parse).map((snapshot) => {
+    const bytes = snapshot.bytes ?? sizes.get(snapshot.id);
+    return bytes === undefined ? snapshot : { ...snapshot, bytes };
+  });
+}
+
+export async function measureSnapshot(restic: Restic, snapshot: string): Promise<number> {
+  const stdout = await restic.mustRun(["stats", "--no-lock", "--json", snapshot]);
+  const { total_size: bytes } = parseLastJsonLine(stdout) as { readonly total_size: number };
+  await rememberSize(restic, snapshot, bytes);
+  return bytes;
+}
+
+/** Never rejects, because the size can be measured again. */
+export async function rememberSize(restic: Restic, snapshot: string, bytes: number): Promise<void> {
+  const entries = [...(await readSizes(restic)), [snapshot, bytes]].slice(-MAX_REMEMBERED_SIZES);
+  await writeFile(join(restic.workDir, "sizes.json"), JSON.stringify(entries)).catch(() => undefined);
+}
+
+async function readSizes({ workDir }: Restic): Promise<ReadonlyMap<string, number>> {
+  try {
+    return new Map(JSON.parse(await readFile(join(workDir, "sizes.json"), "utf8")) as [string, number][]);
+  } catch {
+    return new Map();
+  }
+}
+
+export async function markIncomplete(restic: Restic, snapshot: string): Promise<void> {
+  await restic.mustRun(["tag", "--add", INCOMPLETE_TAG, snapshot]);
+}
+
+/** Incomplete snapshots form a group of their own, so that they never displace a complete one. */
+export async function forgetSnapshots(restic: Restic, keep: Retention): Promise<void> {
+  const marker = join(restic.workDir, "pruned");
+  const prunedMs = (await unlessVanished(stat(marker)))?.mtimeMs ?? -Infinity;
+  const isPruneDue = Math.abs(restic.host.clock.nowMs() - prunedMs) >= PRUNE_INTERVAL_MS;
+  const flags = [
+    ...Object.entries(keep).map(([name, count]) => `--keep-${name}=${count}`),
+    ...(isPruneDue ? ["--prune"] : []),
+  ];
+  await restic.mustRun(["forget", "--host", restic.access.label, "--group-by", "host,tags", ...flags]);
+  if (isPruneDue) await writeFile(marker, "\n");
+}
