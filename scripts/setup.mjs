@@ -17,6 +17,9 @@ const OLDEST_NODE = [20, 19];
 const COMMANDS = [
   ["strace", "strace"],
   ["flock", "util-linux"],
+  ["rsync", "rsync"],
+  ["setfacl", "acl"],
+  ["setfattr", "attr"],
 ];
 /** For tests and benchmarks of the dashboard, unless CHROMIUM names another. The demo needs none. */
 const BROWSER = process.argv[3] === "browser" && !process.env.CHROMIUM ? [["chromium", "chromium"]] : [];

@@ -15,6 +15,7 @@ import type { NodeTrafficStats } from "../core/model/traffic-stats.ts";
 import type { AuditDraft, AuditEntry, DavitEvent, Node, SshAddress, Volume } from "../core/model/records.ts";
 import type { SecretValue } from "../core/model/secret.ts";
 import type { BackupSource, Snapshot } from "../core/model/volume-backup.ts";
+import type { ImportedArchive } from "../core/protocol/volume-transfer-calls.ts";
 import type { VolumeTransfer } from "../core/model/volume-transfer.ts";
 import type { World } from "../core/model/world.ts";
 import type { UsageBackend } from "./usage-backend.ts";
@@ -157,10 +158,15 @@ export interface Backend {
   /** Reads the data of a volume on a node as a tar archive. */
   readVolume(id: NodeId, volume: Volume): AsyncGenerator<Uint8Array, void>;
   /**
-   * Unpacks an archive on a node into a staging area beside the volume, and cleans up on failure. Returns the number of
-   * files currently in the volume.
+   * Unpacks an archive on a node into a staging area beside the volume, and cleans up on failure. With
+   * `mayDeletePrevious`, the volume's files are deleted if the disk has no space for both.
    */
-  receiveVolume(id: NodeId, volume: Volume, archive: AsyncIterable<Uint8Array>): Promise<number>;
+  receiveVolume(
+    id: NodeId,
+    volume: Volume,
+    archive: AsyncIterable<Uint8Array>,
+    mayDeletePrevious: boolean,
+  ): Promise<ImportedArchive>;
   /** Deletes the data that `receiveVolume` staged. */
   discardVolume(id: NodeId, volume: Volume): Promise<void>;
   /** Rejects with `conflict` if the state of the nodes would make the last step of this volume move fail. */

@@ -58,7 +58,7 @@ export interface DavitClient extends CallRoute {
    */
   importVolume(
     ref: string,
-    query: { readonly node?: string; readonly allowEmpty?: boolean },
+    query: { readonly node?: string; readonly allowEmpty?: boolean; readonly deletePrevious?: boolean },
     archive: AsyncIterable<Uint8Array>,
   ): Promise<VolumeView>;
   /** Uploads an image layer or config, starting at `offset`. `sizeBytes` and `offset` count uncompressed bytes. */

@@ -80,7 +80,9 @@ export type ErrorKind =
   | "sudo_password_wrong"
   | "already_node"
   /** The host is a node of another cluster, and no coordinator is connected to it. */
-  | "abandoned_node";
+  | "abandoned_node"
+  /** A node's disk has no space for the data of a volume. */
+  | "no_space";
 
 /** Error codes are part of the public API: add new ones, but never rename one. */
 export type ErrorCode =

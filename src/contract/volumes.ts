@@ -79,6 +79,8 @@ const volumeSchema = z
         files: z.int(),
         /** The number of files that the volume had before the import. */
         replacedFiles: z.int(),
+        /** Set if `deletePrevious` was given, and the previous data had to be deleted. */
+        isPreviousDataDeleted: optional(z.literal(true)),
         /** The archive's top-level folder, if it holds all files. It becomes a folder in the volume. */
         leadingFolder: optional(text),
       }),
@@ -215,7 +217,12 @@ export const importVolume = endpoint("PUT /v1/volumes/{ref}/data", {
     "Replaces the data of a volume with a tar archive. The volume's services stop after the upload is complete, and start again when the data is in place",
   access: "deploy",
   ifMatch: true,
-  query: nodeQuery.extend({ allowEmpty: booleanParam("accept an archive without files, which empties the volume") }),
+  query: nodeQuery.extend({
+    allowEmpty: booleanParam("accept an archive without files, which empties the volume"),
+    deletePrevious: booleanParam(
+      "if the node has no space for both the archive and the volume's data, delete that data for good; no container may be using it",
+    ),
+  }),
   takes: "tar",
   answer: volumeSchema,
 });

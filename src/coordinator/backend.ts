@@ -186,7 +186,7 @@ function volumeCalls(input: BackendInput): VolumeCalls {
     sourceSnapshots: (source, viaNode) => input.backups.sourceSnapshots(source, viaNode),
     volumeSnapshots: (volume, through) => input.backups.snapshots(volume.id, through),
     readVolume: (id, volume) => input.volumes.read(nodeOf(input, id), volume),
-    receiveVolume: (id, volume, archive) => input.volumes.receive(nodeOf(input, id), volume, archive),
+    receiveVolume: (id, ...upload) => input.volumes.receive(nodeOf(input, id), ...upload),
     checkMove: (transfer) => input.transfers.checkMove(transfer),
     discardVolume: (id, volume) => input.volumes.discard(nodeOf(input, id), volume),
   };

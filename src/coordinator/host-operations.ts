@@ -2,6 +2,7 @@
 // image handling, and calls such as logs and exec.
 
 import { clusterOf } from "../core/facts/nodes.ts";
+import { hasVolumeOperations } from "../core/facts/volume-transfers.ts";
 import { invariant } from "../core/model/invariant.ts";
 import type { Node } from "../core/model/records.ts";
 import type { State } from "../core/model/world.ts";
@@ -36,6 +37,7 @@ import { createPeerPipe } from "./volumes/peer-pipes.ts";
 import { createLegacyRestic } from "./volumes/legacy/restic-runner.ts";
 import { createRepositoryClient } from "./volumes/repository-client.ts";
 import { createResticClient, type ResticClient } from "./volumes/restic-client.ts";
+import { StagingCleanupController } from "./volumes/staging-cleanup-controller.ts";
 import { VolumeBackupController } from "./volumes/volume-backup-controller.ts";
 import { VolumeReplicaController } from "./volumes/volume-replica-controller.ts";
 import { VolumeDeletionController } from "./volumes/volume-deletion-controller.ts";
@@ -130,6 +132,7 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
       backups,
       new VolumeReplicaController(context, { hosts: createVolumeReplicaClient(transports), store }),
       new VolumeInventoryController(context, { store, newIds: () => commandContextFactory(input)().newId }),
+      new StagingCleanupController(context, { ...transports, hosts: volumes }),
       new ImageCleanupController(context, blobs),
       new ImageDeliveryController(context, { blobs, hosts: createImageClient(agents, blobs) }),
     ],
@@ -142,6 +145,7 @@ function volumeTransports({ queue, clock, log }: HostOperationsInput, agents: Ag
   return {
     clusterId: clusterOf(queue.state).id,
     shell: (node) => createAgentShell(agents, node),
+    hasOperations: ({ id }) => hasVolumeOperations(queue.state, id),
     stream,
     pipe: createNodePipe({ ...pipeInput, stream }),
     operations: createVolumeOperations(agents),

@@ -305,18 +305,16 @@ test("without --timeout, `volume move` keeps waiting even if the move takes days
   expect(await moved, cli.stderr).toBe(0);
 });
 
-test("`volume move` stops waiting and exits with an error after it has seen five attempts fail for the same reason", async () => {
+test("`volume move` exits with an error when the move is given up after three failures", async () => {
   const { backend, client, failTry } = await serveMove();
-  for (let count = 0; count < 9; count++) await failTry("an earlier error");
+  await failTry("an earlier error");
   const cli = new Harness({ client });
   const moved = cli.run("volume", "move", "shop_data", "n2");
   await vi.waitFor(() => expect(cli.stderr).toContain("an earlier error"), { timeout: 20_000 });
-  await failTry("another error");
-  await vi.waitFor(() => expect(cli.stderr).toContain("another error"), { timeout: 20_000 });
-  for (let count = 0; count < 5; count++) await failTry("./big: Read error");
-  expect(await moved).toBe(5);
-  expect(cli.stderr).toMatch(/the move of shop_data has failed 5 times: .\/big: Read error\n.*continues/);
-  expect(backend.model.state.volumeTransfer.size).toBe(1);
+  for (let count = 0; count < 2; count++) await failTry("./big: Read error");
+  expect(await moved).not.toBe(0);
+  expect(cli.stderr).toContain("move of volume shop_data: given up after 3 failures: ./big: Read error");
+  expect(backend.model.state.volumeTransfer.size).toBe(0);
 });
 
 test("`volume ls` shows a volume move that is in progress, and the reason when it is failing", async () => {

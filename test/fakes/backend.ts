@@ -223,7 +223,7 @@ class FakeCluster {
         },
         receive: async (node, { name }, archive) => {
           archives.set(`${node.name}/${name}`, Buffer.concat(await Array.fromAsync(archive)));
-          return 50;
+          return { replacedFiles: 50, isPreviousDataDeleted: false };
         },
         discard: async (node, { name }) => void archives.delete(`${node.name}/${name}`),
       },

@@ -12,7 +12,8 @@ import {
   importVolume,
   moveVolume,
 } from "../../core/commands/volumes/volume-transfers.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { NO_SPACE_REASON } from "../../core/facts/volume-transfers.ts";
+import { DavitError, isNoSpaceError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Volume } from "../../core/model/records.ts";
 import type { VolumeTransfer } from "../../core/model/volume-transfer.ts";
@@ -38,10 +39,10 @@ export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
     "GET /v1/volumes/{ref}/data": ({ params, query, actor, c }) =>
       exportVolume(deps, actor, { ref: params.ref, ...query }, c.req.method === "HEAD"),
     "PUT /v1/volumes/{ref}/data": async ({ params, query, actor, ifMatch, c }) => {
-      const { allowEmpty = false, ...location } = query;
+      const { allowEmpty = false, deletePrevious = false, ...location } = query;
       const { volume, imported } = await receiveVolume(
         deps,
-        { actor, ifMatch, allowEmpty, archive: c.req.raw.body },
+        { actor, ifMatch, allowEmpty, deletePrevious, archive: c.req.raw.body },
         { ref: params.ref, ...location },
       );
       return { ...volumeView(backend.world().state, volume), imported };
@@ -49,13 +50,35 @@ export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
     "POST /v1/volumes/{ref}/move": async ({ params, body, actor, ifMatch }) => {
       const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
       requireStackAccess(deps, actor, "volume.move", stack);
-      const move = moveVolume({ ref: id, node: body.node, worldOf: worldOf(backend) });
-      const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), move);
-      for (const transfer of backend.dryRun(withTransfersAsResult(command))) await backend.checkMove(transfer);
+      const command = await checkedMove(backend, body.node === undefined, (unsuitableNodes) => {
+        const move = moveVolume({ ref: id, node: body.node, unsuitableNodes, worldOf: worldOf(backend) });
+        return ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), move);
+      });
       const { result } = await mutate(deps, actor, "volume.move", command);
       return volumeView(backend.world().state, result);
     },
   };
+}
+
+/** Returns the move once its nodes have been checked. With `mayChooseNode`, a node without space is passed over. */
+async function checkedMove(
+  backend: Backend,
+  mayChooseNode: boolean,
+  moveAvoiding: (unsuitableNodes: ReadonlyMap<NodeId, string>) => Command<Volume>,
+): Promise<Command<Volume>> {
+  const fullNodes = new Map<NodeId, string>();
+  for (;;) {
+    const command = moveAvoiding(fullNodes);
+    const [transfer] = backend.dryRun(withTransfersAsResult(command));
+    if (transfer === undefined) return command;
+    try {
+      await backend.checkMove(transfer);
+      return command;
+    } catch (error) {
+      if (!mayChooseNode || !isNoSpaceError(error)) throw error;
+      fullNodes.set(transfer.to, NO_SPACE_REASON);
+    }
+  }
 }
 
 /** Wraps a command so that its result is the list of volume transfers that it starts. */
@@ -148,10 +171,11 @@ type Upload = {
   readonly actor: Actor;
   readonly ifMatch: IfMatch | undefined;
   readonly allowEmpty: boolean;
+  readonly deletePrevious: boolean;
   readonly archive: ReadableStream<Uint8Array> | null;
 };
 
-type ImportResult = ArchiveContents & { readonly replacedFiles: number };
+type ImportResult = ArchiveContents & { readonly replacedFiles: number; readonly isPreviousDataDeleted?: true };
 
 /** Resolves when all data has arrived on the node. The data replaces the volume's content afterwards. */
 async function receiveVolume(
@@ -189,7 +213,7 @@ async function unpack(
   backend: Backend,
   nodeId: NodeId,
   volume: Volume,
-  { archive, allowEmpty }: Upload,
+  { archive, allowEmpty, deletePrevious }: Upload,
 ): Promise<ImportResult> {
   const errorPrefix = `cannot import ${volume.name}`;
   let contents: ArchiveContents = { files: 0 };
@@ -200,8 +224,13 @@ async function unpack(
       hint: "check the path or volume name in the command that writes the archive. To empty the volume, add --allow-empty (API: allowEmpty=1)",
     });
   });
-  const replacedFiles = await backend.receiveVolume(nodeId, volume, validatedArchive);
-  return { ...contents, replacedFiles };
+  const { replacedFiles, isPreviousDataDeleted } = await backend
+    .receiveVolume(nodeId, volume, validatedArchive, deletePrevious)
+    .catch((error: unknown) => {
+      if (!(error instanceof DavitError) || error.message.startsWith(errorPrefix)) throw error;
+      throw new DavitError(error.code, `${errorPrefix}: ${error.message}`, error);
+    });
+  return { ...contents, replacedFiles, ...(isPreviousDataDeleted ? { isPreviousDataDeleted } : {}) };
 }
 
 async function* readChunks(

@@ -5,7 +5,7 @@ import { deletionBlocker, volumeExists, nodeName } from "../../core/commands/vol
 import { perReplicaVolumesOf } from "../../core/facts/per-replica-volumes.ts";
 import { volumeHold } from "../../core/facts/volume-holds.ts";
 import { volumeReplicaOf, staleDataNodesOf } from "../../core/facts/volume-replicas.ts";
-import { transferOf } from "../../core/facts/volume-transfers.ts";
+import { transferOf, upgradeWaitReason } from "../../core/facts/volume-transfers.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { PendingDataDeletion } from "../../core/model/host-leftovers.ts";
@@ -95,7 +95,7 @@ function transferView(state: State, { id }: Volume): VolumeView["transfer"] {
     ...(from === undefined ? {} : { from: nodeName(state, from) }),
     to: nodeName(state, to),
     isHeld,
-    ...optionalField("message", failure),
+    ...optionalField("message", upgradeWaitReason(state, transfer) ?? failure),
     ...optionalField("failedTries", failedTries),
   };
 }

@@ -73,7 +73,7 @@ const TRANSFER_WAIT_FLAGS = {
 
 /** davit volume import VOLUME < FILE */
 export const volumeImport = buildCommand<
-  NodeFlags & TransferWaitFlags & { readonly allowEmpty: boolean },
+  NodeFlags & TransferWaitFlags & { readonly allowEmpty: boolean; readonly deletePrevious: boolean },
   [string],
   CliContext
 >({
@@ -91,10 +91,15 @@ export const volumeImport = buildCommand<
         default: false,
         brief: "accept an archive without files, which empties the volume",
       },
+      deletePrevious: {
+        kind: "boolean",
+        default: false,
+        brief: "if the node has no space for both, delete the previous data for good; scale its services to 0 first",
+      },
       ...TRANSFER_WAIT_FLAGS,
     },
   },
-  async func({ node, allowEmpty, ...waitFlags }, ref) {
+  async func({ node, allowEmpty, deletePrevious, ...waitFlags }, ref) {
     const { pipeIn } = this;
     if (pipeIn === undefined)
       throw new DavitError("invalid_input", `cannot import ${ref}: standard input is a terminal`, {
@@ -102,7 +107,11 @@ export const volumeImport = buildCommand<
       });
     const client = await this.client();
     const { decompressed } = await import("../../images/streams.ts");
-    const query = { allowEmpty, ...(node === undefined ? {} : { node }) };
+    const query = {
+      allowEmpty,
+      ...(deletePrevious ? { deletePrevious } : {}),
+      ...(node === undefined ? {} : { node }),
+    };
     const volume = await client.importVolume(ref, query, decompressed(pipeIn()));
     printImportSummary(this, volume);
     await waitForTransfer(this, volume, waitFlags);
@@ -111,12 +120,13 @@ export const volumeImport = buildCommand<
 
 function printImportSummary(context: CliContext, { name, imported }: VolumeView): void {
   if (imported === undefined) return;
-  const { files, replacedFiles, leadingFolder } = imported;
+  const { files, replacedFiles, leadingFolder, isPreviousDataDeleted } = imported;
   const formatFileCount = (count: number): string => `${count} ${count === 1 ? "file" : "files"}`;
   printInfo(
     context,
     `${name}: replacing ${formatFileCount(replacedFiles)} with ${formatFileCount(files)} from the archive`,
   );
+  if (isPreviousDataDeleted === true) printInfo(context, `${name}: its previous data was deleted to make space`);
   if (leadingFolder === undefined) return;
   printInfo(
     context,
@@ -153,15 +163,9 @@ export const volumeMove = buildCommand<TransferWaitFlags, [string, string?], Cli
 });
 
 /**
- * The command fails after this many failures with the same reason. These retries take 15 s, so a short network fault
- * does not end the command.
- */
-const MAX_EQUAL_FAILURES = 5;
-
-/**
  * Waits for a volume transfer and prints its progress, then waits for the volume's services. Returns false with
- * --detach or after Ctrl-C, which stops only the waiting. Throws if the timeout expires or the transfer keeps failing;
- * the transfer still continues in the background. `asleep` marks an idle service that is scaled down.
+ * --detach or after Ctrl-C, which stops only the waiting. Throws if the transfer is given up, or if the timeout
+ * expires; then it continues in the background. `asleep` marks an idle service that is scaled down.
  */
 export async function waitForTransfer(
   context: CliContext,
@@ -176,10 +180,9 @@ export async function waitForTransfer(
   const sleeping = (await client("GET /v1/services"))
     .filter(({ asleep, stopped }) => asleep === true || stopped === true)
     .map((service) => service.name);
-  const hasFailedRepeatedly = createFailureCounter();
   const transferred = await waitForChange(context, {
     read: () => client("GET /v1/volumes/{ref}", { ref: id }),
-    isDone: ({ transfer }) => transfer === undefined || hasFailedRepeatedly(transfer),
+    isDone: ({ transfer }) => transfer === undefined,
     describe: (volume) => describeTransfer(volume, sleeping),
     timeoutMs: flags.timeout ?? Infinity,
     operation: "the transfer",
@@ -187,8 +190,7 @@ export async function waitForTransfer(
   });
   if (transferred === undefined) return false;
   const { transfer } = transferred;
-  if (transfer !== undefined)
-    throw unfinishedTransferError(name, transfer, hasFailedRepeatedly(transfer) ? undefined : flags.timeout);
+  if (transfer !== undefined) throw timeoutError(name, transfer, flags.timeout ?? Infinity);
   await printOutcome(context, id);
   const services = (await client("GET /v1/volumes/{ref}", { ref: id })).services ?? [];
   const usingServices = (await client("GET /v1/services")).filter((service) => services.includes(service.name));
@@ -202,32 +204,10 @@ export async function waitForTransfer(
 
 type TransferView = NonNullable<VolumeView["transfer"]>;
 
-/**
- * Returns a function that counts failed attempts by reason, and returns true once the latest reason has reached the
- * limit. Attempts before its first call do not count, because the user may have fixed their cause.
- */
-function createFailureCounter(): (transfer: TransferView) => boolean {
-  const countByReason = new Map<string, number>();
-  let seenTries: number | undefined;
-  return ({ failedTries = 0, message = "" }) => {
-    const count = (countByReason.get(message) ?? 0) + failedTries - (seenTries ?? failedTries);
-    countByReason.set(message, count);
-    seenTries = failedTries;
-    return message !== "" && count >= MAX_EQUAL_FAILURES;
-  };
-}
-
-/** `timeoutMs` is the timeout that has expired. If it is undefined, the transfer has failed repeatedly. */
-function unfinishedTransferError(
-  name: string,
-  { from, message }: TransferView,
-  timeoutMs: number | undefined,
-): DavitError {
+function timeoutError(name: string, { from, message }: TransferView, timeoutMs: number): DavitError {
   const subject = `the ${from === undefined ? "import" : "move"} of ${name}`;
   const cancelHint = from === undefined ? "" : `. To cancel it: davit volume move ${name} ${from}`;
   const hint = `it continues in the background; davit volume ls shows its state${cancelHint}`;
-  if (timeoutMs === undefined)
-    return new DavitError("unavailable", `${subject} has failed ${MAX_EQUAL_FAILURES} times: ${message}`, { hint });
   const reason = message === undefined ? "" : `; the last try failed: ${message}`;
   return new DavitError("timeout", `${subject} has not finished after ${formatDuration(timeoutMs)}${reason}`, { hint });
 }

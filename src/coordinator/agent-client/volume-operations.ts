@@ -100,7 +100,7 @@ async function open(client: Pick<AgentClient, "frames">, node: Node, name: Volum
 function resultOf(node: Node, payload: Uint8Array): unknown {
   const outcome = JSON.parse(new TextDecoder().decode(payload)) as VolumeOperationOutcome;
   if (!("error" in outcome)) return outcome.result;
-  const { code, message, hint, isPeerConnectionError } = outcome.error;
+  const { code, kind, message, hint, isPeerConnectionError } = outcome.error;
   const ErrorClass = isPeerConnectionError ? DirectConnectionError : DavitError;
-  throw new ErrorClass(code, `${node.name}: ${message}`, hint === undefined ? {} : { hint });
+  throw new ErrorClass(code, `${node.name}: ${message}`, { kind, hint });
 }

@@ -3,6 +3,7 @@
 // time.
 
 import { PassThrough } from "node:stream";
+import { DavitError } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { PeerListener, PeerRoute } from "../../core/protocol/volume-operations.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -16,8 +17,8 @@ import { DirectConnectionError, finish, type OperationOptions } from "../agent-c
  * retry then succeeds even if the direct path connects but drops large packets.
  */
 export const AVOID_DIRECT_MS = 15 * 60_000;
-/** How long the client gets to report a failure of the server. Its error usually says more. */
-const CLIENT_GRACE_MS = 2_000;
+/** How long one side gets to report its own error after the other has failed. */
+const ERROR_GRACE_MS = 2_000;
 
 /** One side of a pipe. `start` starts its operation with `VolumeOperations.stream`, and passes on both arguments. */
 type PipeEnd<Peer, Result> = {
@@ -107,13 +108,25 @@ async function relay<Result>(
   return await resultOfBoth(clock, run(client, toClient, toServer), run(server, toServer, toClient));
 }
 
-/** A `conflict` of the server, such as a full disk, is reported at once. It is the cause of the client's failure. */
+/**
+ * When one side fails, so does the other. The client's error usually says more, except that a `conflict` of the server,
+ * such as a full disk, is the cause of both.
+ */
 async function resultOfBoth<Result>(clock: Clock, client: Promise<Result>, server: Promise<unknown>): Promise<Result> {
-  const serverOrTimeout = server.catch(async (error: unknown) => {
-    if ((error as { readonly code?: string }).code !== "conflict")
-      await Promise.race([client, clock.sleep(CLIENT_GRACE_MS)]);
-    throw error;
-  });
-  const [result] = await Promise.all([client, serverOrTimeout]);
-  return result;
+  const errors: { client?: unknown; server?: unknown } = {};
+  const ended = Promise.all([
+    client.catch((error: unknown) => void (errors.client = error)),
+    server.catch((error: unknown) => void (errors.server = error)),
+  ]);
+  try {
+    return (await Promise.all([client, server]))[0];
+  } catch (error) {
+    if (error instanceof DirectConnectionError) throw error;
+    await new Promise<void>((resolve) => {
+      const timer = clock.after(ERROR_GRACE_MS, resolve);
+      void ended.then(() => timer.cancel()).then(resolve);
+    });
+    const isConflict = errors.server instanceof DavitError && errors.server.code === "conflict";
+    throw isConflict ? errors.server : (errors.client ?? error);
+  }
 }

@@ -1,34 +1,14 @@
-// Measures, exports, imports and moves the data of volumes on nodes, by running commands through their agents.
+// Measures, exports, imports and moves the data of volumes on nodes, through their agents.
 
 import { DavitError } from "../../core/model/errors.ts";
-import type { VolumeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
+import { parseStagingName, stagingName } from "../../core/model/staging-volume.ts";
 import { withholdEndUntilSuccess } from "../../core/protocol/tar-validation.ts";
-import { readAsText } from "../../images/streams.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
-import { checkMove, type MoveCheck } from "./legacy/check-move.ts";
+import type { CopyNames, ImportedArchive } from "../../core/protocol/volume-transfer-calls.ts";
 import { listVolumes, volumeSizes } from "../../ssh/volumes/host-volumes.ts";
-import { STATE_DIR } from "../../ssh/paths.ts";
-import {
-  completePassArgv,
-  compareArgv,
-  discardArgv,
-  exportArgv,
-  removeWorkDirArgv,
-  incomingVolumeName,
-  listArgv,
-  swapInArgv,
-  type SwapOptions,
-  receiveArgv,
-  removeArgv,
-  sendArgv,
-  unpackArgv,
-  verifyArgv,
-} from "./legacy/volume-scripts.ts";
-import { discardOutput, type HostStream } from "../agent-client/host-stream.ts";
+import type { HostStream } from "../agent-client/host-stream.ts";
+import { type CopyTransports, runPass, verifyCopy } from "./copy-passes.ts";
 import type { NodePipe } from "./legacy/node-pipes.ts";
-import type { VolumeOperations } from "../agent-client/volume-operations.ts";
-import type { PeerPipe } from "./peer-pipes.ts";
 
 export type VolumeClient = {
   /**
@@ -41,108 +21,120 @@ export type VolumeClient = {
   /** Streams the data of a volume as a tar archive. */
   readonly read: (node: Node, volume: Volume) => AsyncGenerator<Uint8Array, void>;
   /**
-   * Unpacks an archive into a staging volume, which is deleted on failure. Resolves once all data is on disk. The
-   * result is the number of files that the volume currently has.
+   * Unpacks an archive into a staging volume, which is deleted on failure. Resolves once all data is on disk. With
+   * `mayDeletePrevious`, the volume's files are deleted if the disk has no space for both.
    */
-  readonly receive: (node: Node, volume: Volume, archive: AsyncIterable<Uint8Array>) => Promise<number>;
+  readonly receive: (
+    node: Node,
+    volume: Volume,
+    archive: AsyncIterable<Uint8Array>,
+    mayDeletePrevious: boolean,
+  ) => Promise<ImportedArchive>;
   /**
    * Copies the changes since the last pass, or everything the first time. `isLast` means that nothing writes to the
-   * volume any more, so the result must match it exactly.
+   * volume any more, so the result must match it exactly. Rejects with `conflict` if another attempt would not help.
    */
-  readonly copy: (from: Node, to: Node, volume: Volume, isLast: boolean) => Promise<void>;
-  /** Rejects with `conflict` if something on one of the nodes would make the last step of the move fail. */
+  readonly copy: (from: Node, to: Node, volume: Volume, isLast: boolean, signal?: AbortSignal) => Promise<void>;
+  /**
+   * Rejects with `conflict` if something on one of the nodes would make the move fail. `hasData` tells whether data of a
+   * volume on the target node is the cluster's own.
+   */
   readonly checkMove: (
     from: Node,
     to: Node,
-    volume: Volume,
-    transfer: Pick<MoveCheck, "transferId" | "replaces">,
+    volumes: readonly Volume[],
+    hasData: (volume: Volume) => boolean,
   ) => Promise<void>;
-  /**
-   * Replaces the volume's data with the staged data. Resolves with true if the replaced data was saved in the volume
-   * named `keepAs`.
-   */
-  readonly activate: (
-    node: Node,
-    volume: Volume,
-    options: Pick<SwapOptions, "transferId" | "replaces" | "keepAs">,
-  ) => Promise<boolean>;
   /** Deletes staged data that is no longer needed. Never rejects. */
   readonly discard: (node: Node, volume: Volume) => Promise<void>;
+  /** Returns the names of this cluster's staging volumes on a node. */
+  readonly listStaging: (node: Node) => Promise<readonly string[]>;
+  /** Deletes a staging volume. Returns false if an upload is using it. */
+  readonly removeStaging: (node: Node, name: string) => Promise<boolean>;
   /** Deletes the temporary files that a move left on the source node. Never rejects. */
   readonly cleanUpSource: (from: Node, volume: Volume) => Promise<void>;
 };
 
-export type VolumeClientInput = {
+export type VolumeClientInput = CopyTransports & {
   readonly clusterId: string;
-  readonly shell: (node: Node) => HostCommands;
+  /** False for the agents of earlier releases, which `stream` and `pipe` serve. */
+  readonly hasOperations: (node: Node) => boolean;
   readonly stream: HostStream;
   readonly pipe: NodePipe;
-  readonly operations: VolumeOperations;
-  readonly peerPipe: PeerPipe;
 };
 
-export function createVolumeClient({ clusterId, shell, stream, pipe }: VolumeClientInput): VolumeClient {
-  const importsInProgress = new Set<string>();
-  const discard = async (node: Node, { id }: Volume): Promise<void> => {
-    await discardOutput(stream(node, discardArgv(incomingVolumeName(id)))).catch(() => undefined);
+export function createVolumeClient(input: VolumeClientInput): VolumeClient {
+  const { clusterId, shell, operations } = input;
+  /** The staging volumes of the uploads in progress. */
+  const uploads = new Set<string>();
+  const removeStaging = async (node: Node, staging: string): Promise<boolean> => {
+    if (uploads.has(staging)) return false;
+    await operations.call(node, "discardStaging", { staging });
+    return true;
   };
+  const discard = async (node: Node, volume: Volume): Promise<void> =>
+    void (await removeStaging(node, namesOf(volume).staging).catch(() => undefined));
   return {
     sizes: (node, names) => volumeSizes(shell(node), names),
     missing: async (node, names) => {
       const existing = await listVolumes(shell(node));
       return names.filter((name) => !existing.has(name));
     },
-    read: (node, { name }) => withholdEndUntilSuccess(stream(node, exportArgv(name))),
-    receive: async (node, volume, archive) => {
-      if (importsInProgress.has(volume.id))
+    read: (node, { name }) => withholdEndUntilSuccess(operations.stream(node, "exportArchive", { volume: name })),
+    receive: async (node, volume, archive, mayDeletePrevious) => {
+      const names = namesOf(volume);
+      if (uploads.has(names.staging))
         throw new DavitError("conflict", `cannot import ${volume.name}: another import of it is in progress`, {
           hint: "wait until it has finished",
         });
-      importsInProgress.add(volume.id);
+      uploads.add(names.staging);
       try {
-        return Number(
-          await readAsText(stream(node, receiveArgv(incomingVolumeName(volume.id), clusterId, volume.name), archive)),
-        );
+        return await operations.call(node, "importArchive", { ...names, mayDeletePrevious }, { input: archive });
       } catch (error) {
-        await discard(node, volume);
+        await operations.call(node, "discardStaging", names).catch(() => undefined);
         throw error;
       } finally {
-        importsInProgress.delete(volume.id);
+        uploads.delete(names.staging);
       }
     },
-    copy: async (from, to, { id, name }, isLast) => {
-      const stagingName = incomingVolumeName(id);
-      const pass = { volume: name, workDir: workDirOf(id), isLast };
-      const listStaged = (): AsyncIterable<Uint8Array> => stream(to, listArgv(stagingName, clusterId));
-      await discardOutput(
-        stream(to, removeArgv(stagingName, clusterId), stream(from, compareArgv(pass), listStaged())),
-      );
-      await pipe({ node: from, argv: sendArgv(pass) }, { node: to, argv: unpackArgv(stagingName) });
-      await discardOutput(
-        isLast ? stream(from, verifyArgv(pass), listStaged()) : stream(from, completePassArgv(pass.workDir)),
-      );
+    copy: async (from, to, volume, isLast, signal) => {
+      const copy = { from, to, names: namesOf(volume), isReplica: false, signal };
+      const { hasChanged, digest } = await runPass(input, copy, isLast);
+      if (isLast && hasChanged) await verifyCopy(input, copy, digest);
     },
-    checkMove: (from, to, { name, labels }, transfer) =>
-      checkMove({
-        ...transfer,
-        from: { name: from.name, shell: shell(from) },
-        to: { name: to.name, shell: shell(to) },
-        volume: name,
-        labels,
-      }),
-    activate: async (node, { id, name, labels }, options) => {
-      const allLabels = { ...labels, "davit.cluster": clusterId };
-      const argv = swapInArgv({ ...options, incoming: incomingVolumeName(id), volume: name, labels: allLabels });
-      return (await readAsText(stream(node, argv))).trim() !== "";
-    },
-    // An upload in progress uses the same staging volume.
-    discard: async (node, volume) => (importsInProgress.has(volume.id) ? undefined : await discard(node, volume)),
-    cleanUpSource: (from, { id }) =>
-      discardOutput(stream(from, removeWorkDirArgv(workDirOf(id)))).catch(() => undefined),
+    checkMove: (from, to, volumes, hasData) => checkMove(input, from, to, volumes, hasData),
+    discard,
+    listStaging: async (node) =>
+      [...(await listVolumes(shell(node)))].flatMap(([name, owner]) =>
+        owner === clusterId && parseStagingName(name) !== undefined ? [name] : [],
+      ),
+    removeStaging,
+    cleanUpSource: async (from, volume) =>
+      void (await operations.call(from, "discardListings", namesOf(volume)).catch(() => undefined)),
   };
 }
 
-/** Returns the directory in which the source node keeps the file lists of a volume that is being moved. */
-function workDirOf(id: VolumeId): string {
-  return `${STATE_DIR}/moves/${id}`;
+async function checkMove(
+  { operations }: CopyTransports,
+  from: Node,
+  to: Node,
+  volumes: readonly Volume[],
+  hasData: (volume: Volume) => boolean,
+): Promise<void> {
+  try {
+    const measured = [];
+    for (const volume of volumes) {
+      const size = await operations.call(from, "checkMoveSource", { volume: volume.name });
+      measured.push({ ...namesOf(volume), size, isKnown: hasData(volume) });
+    }
+    await operations.call(to, "checkMoveTarget", { volumes: measured });
+  } catch (error) {
+    if (!(error instanceof DavitError)) throw error;
+    const names = volumes.map(({ name }) => name).join(", ");
+    throw new DavitError(error.code, `cannot move volume ${names} to ${to.name}: ${error.message}`, error);
+  }
+}
+
+function namesOf({ id, name }: Volume): CopyNames {
+  return { volume: name, staging: stagingName("incoming", id) };
 }

@@ -1,27 +1,16 @@
-// Runs the commands that replicate a volume to a second node. The commands run through the nodes' agents.
+// Replicates a volume to a second node, with operations of the nodes' agents. If one of the two agents is too old for
+// them, it uses the scripts in legacy/.
 
 import type { VolumeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
-import {
-  compareReplicaArgv,
-  type ReplicaVolumes,
-  deletedFilesArgv,
-  createStagingArgv,
-  stagingVolumeName,
-  saveSyncTimeArgv,
-  listReplicaArgv,
-  pauseArgv,
-  resumeArgv,
-  syncTimeArgv,
-  verifyReplicaArgv,
-} from "./legacy/replica-scripts.ts";
-import { STATE_DIR } from "../../ssh/paths.ts";
-import { discardArgv, swapInArgv, removeArgv, sendArgv, unpackArgv } from "./legacy/volume-scripts.ts";
-import { discardOutput } from "../agent-client/host-stream.ts";
+import { stagingName } from "../../core/model/staging-volume.ts";
+import type { Pause } from "../../core/protocol/volume-transfer-calls.ts";
+import { type Copy, runPass, verifyCopy } from "./copy-passes.ts";
+import { createLegacyReplicaClient } from "./legacy/replica-client.ts";
 import type { VolumeClientInput } from "./volume-client.ts";
 
 /** The longest time that a service is paused for a replica sync. */
-const MAX_PAUSE_S = 10;
+const MAX_PAUSE_MS = 10_000;
 
 export type VolumeReplicaClient = {
   /**
@@ -29,7 +18,7 @@ export type VolumeReplicaClient = {
    * nothing had changed. `isPaused` means that the volume cannot change during the sync.
    */
   readonly sync: (from: Node, to: Node, volume: Volume, isPaused: boolean) => Promise<boolean>;
-  /** Pauses the containers that use the volumes, for at most MAX_PAUSE_S seconds. */
+  /** Pauses the containers that use the volumes, for at most MAX_PAUSE_MS. */
   readonly pause: (from: Node, volumes: readonly Volume[]) => Promise<void>;
   /** Resumes the containers. Rejects if one of them was already running again. */
   readonly resume: (from: Node, volumes: readonly Volume[]) => Promise<void>;
@@ -45,72 +34,44 @@ export type VolumeReplicaClient = {
   readonly discard: (to: Node, id: VolumeId) => Promise<void>;
 };
 
-export function createVolumeReplicaClient({
-  clusterId,
-  stream,
-  pipe,
-}: Omit<VolumeClientInput, "shell">): VolumeReplicaClient {
-  const listReplica = (to: Node, volume: Volume): AsyncIterable<Uint8Array> =>
-    stream(to, listReplicaArgv(volumeNamesOf(volume)));
+export function createVolumeReplicaClient(input: VolumeClientInput): VolumeReplicaClient {
+  const { operations, hasOperations } = input;
+  const legacy = createLegacyReplicaClient(input, MAX_PAUSE_MS);
+  /** The digest of each volume at its last pass. */
+  const digests = new Map<VolumeId, string>();
+  /** A node is the source of only one sync at a time. */
+  const pausesByNode = new Map<string, Pause>();
+  const namesOf = (volumes: readonly Volume[]): readonly string[] => volumes.map(({ name }) => name);
   return {
     sync: async (from, to, volume, isPaused) => {
-      const workDir = workDirOf(volume.id);
-      const volumeNames = volumeNamesOf(volume);
-      const pass = { volume: volume.name, workDir, nodeId: from.id, isPaused };
-      const changeCount = await readText(stream(from, compareReplicaArgv(pass), listReplica(to, volume)));
-      if (Number(changeCount) === 0) return false;
-      await discardOutput(stream(to, createStagingArgv(volumeNames, clusterId)));
-      await discardOutput(
-        stream(to, removeArgv(volumeNames.staging, clusterId), stream(from, deletedFilesArgv(workDir))),
-      );
-      const send = sendArgv({ volume: volume.name, workDir, isLast: isPaused });
-      await pipe({ node: from, argv: send }, { node: to, argv: unpackArgv(volumeNames.staging) });
-      await discardOutput(
-        stream(to, saveSyncTimeArgv(volumeNames.staging), stream(from, syncTimeArgv(workDir, from.id))),
-      );
-      return true;
+      if (![from, to].every(hasOperations)) return await legacy.sync(from, to, volume, isPaused);
+      const { hasChanged, digest } = await runPass(input, copyOf(from, to, volume), isPaused);
+      digests.set(volume.id, digest);
+      return hasChanged;
     },
-    pause: (from, volumes) =>
-      discardOutput(stream(from, pauseArgv(pauseStateDirOf(volumes), MAX_PAUSE_S, namesOf(volumes)))),
-    resume: (from, volumes) => discardOutput(stream(from, resumeArgv(pauseStateDirOf(volumes), namesOf(volumes)))),
+    pause: async (from, volumes) => {
+      if (!hasOperations(from)) return await legacy.pause(from, volumes);
+      const request = { volumes: namesOf(volumes), limitMs: MAX_PAUSE_MS };
+      pausesByNode.set(from.id, await operations.call(from, "pauseUsers", request));
+    },
+    resume: async (from, volumes) => {
+      if (!hasOperations(from)) return await legacy.resume(from, volumes);
+      const pause = pausesByNode.get(from.id);
+      pausesByNode.delete(from.id);
+      if (pause !== undefined) await operations.call(from, "resumeUsers", { ...pause, volumes: namesOf(volumes) });
+    },
     verify: (from, to, volume) =>
-      discardOutput(stream(from, verifyReplicaArgv(workDirOf(volume.id)), listReplica(to, volume))),
-    activate: async (to, volume, options) => {
-      const labels = { ...volume.labels, "davit.cluster": clusterId };
-      const swapOptions = {
-        ...options,
-        incoming: stagingVolumeName(volume.id),
-        volume: volume.name,
-        labels,
-        isOptional: true,
-      };
-      await discardOutput(stream(to, swapInArgv(swapOptions)));
+      [from, to].every(hasOperations)
+        ? verifyCopy(input, copyOf(from, to, volume), digests.get(volume.id))
+        : legacy.verify(from, to, volume),
+    activate: legacy.activate,
+    discard: async (to, id) => {
+      if (!hasOperations(to)) return await legacy.discard(to, id);
+      await operations.call(to, "discardStaging", { staging: stagingName("copying", id) }).catch(() => undefined);
     },
-    discard: (to, id) => discardOutput(stream(to, discardArgv(stagingVolumeName(id)))).catch(() => undefined),
   };
 }
 
-function volumeNamesOf({ id, name }: Volume): ReplicaVolumes {
-  return { staging: stagingVolumeName(id), volume: name };
-}
-
-/** Returns the directory in which a node keeps the file lists of a replicated volume. */
-function workDirOf(id: VolumeId): string {
-  return `${STATE_DIR}/copies/${id}`;
-}
-
-/** Returns the directory in which a node records the paused containers of volumes that are replicated together. */
-function pauseStateDirOf([first]: readonly Volume[]): string {
-  return `${STATE_DIR}/copies/${first?.id ?? "none"}`;
-}
-
-function namesOf(volumes: readonly Volume[]): readonly string[] {
-  return volumes.map(({ name }) => name);
-}
-
-async function readText(output: AsyncIterable<Uint8Array>): Promise<string> {
-  const decoder = new TextDecoder();
-  let text = "";
-  for await (const bytes of output) text += decoder.decode(bytes, { stream: true });
-  return text;
+function copyOf(from: Node, to: Node, { id, name }: Volume): Copy {
+  return { from, to, names: { volume: name, staging: stagingName("copying", id) }, isReplica: true };
 }

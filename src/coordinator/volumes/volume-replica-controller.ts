@@ -14,7 +14,7 @@ import {
 } from "../../core/commands/volumes/volume-replicas.ts";
 import { volumeReplicaOf } from "../../core/facts/volume-replicas.ts";
 import type { DataHistory } from "../../core/model/data-history.ts";
-import { reasonOf } from "../../core/model/errors.ts";
+import { isNoSpaceError, reasonOf } from "../../core/model/errors.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import type { VolumeReplica } from "../../core/model/volume-replica.ts";
 import type { State, World } from "../../core/model/world.ts";
@@ -124,7 +124,10 @@ export class VolumeReplicaController extends Controller {
     } catch (error) {
       const reason = reasonOf(error);
       log.warn("cannot sync the replica of a volume", { volume: volumes[0]?.name ?? replica.id, reason });
-      await queue.commit(recordReplicaFailure(replica, reason));
+      const nowMs = clock.nowMs();
+      await queue.commit(recordReplicaFailure(replica, { reason, isNodeFull: isNoSpaceError(error), nowMs }));
+      if (queue.state.volumeCopy.get(replica.id)?.gaveUpAtMs === nowMs)
+        for (const { id } of volumes) await this.#input.hosts.discard(to, id);
       return { reason };
     }
   }

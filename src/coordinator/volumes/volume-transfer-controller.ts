@@ -11,7 +11,7 @@ import {
   type TransferStage,
 } from "../../core/commands/volumes/volume-transfers.ts";
 import { transferOf } from "../../core/facts/volume-transfers.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { DavitError, isNoSpaceError, reasonOf } from "../../core/model/errors.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import type { VolumeTransfer } from "../../core/model/volume-transfer.ts";
 import type { State } from "../../core/model/world.ts";
@@ -44,6 +44,9 @@ export class VolumeTransferController extends Controller {
     { readonly transfer: VolumeTransfer; readonly volumes: readonly Volume[] }
   >();
 
+  /** Ends the copy of each transfer that has a running job. */
+  readonly #copyAborts = new Map<string, AbortController>();
+
   constructor(context: ControllerContext, input: VolumeTransferControllerInput) {
     super(context, { name: "volume-transfers", wakeOn: "any change" });
     this.#input = input;
@@ -52,6 +55,11 @@ export class VolumeTransferController extends Controller {
   protected override reconcile(): NextRunMs {
     const { queue, worldOf } = this.context;
     const { state } = queue;
+    for (const [id, abort] of this.#copyAborts) {
+      const transfer = state.volumeTransfer.get(id);
+      const stage = transfer && transferStage(worldOf(state), transfer);
+      if (stage === undefined || "reason" in stage) abort.abort(new Error(stage?.reason ?? "the transfer has ended"));
+    }
     for (const [id, { transfer, volumes }] of this.#needingCleanup) {
       if (state.volumeTransfer.has(id) || this.jobs.isRunning(id)) continue;
       if (!state.node.has(transfer.to) || worldOf(state).presence.get(transfer.to) === "ready")
@@ -73,11 +81,7 @@ export class VolumeTransferController extends Controller {
     const { state } = this.context.queue;
     const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
     if (from === undefined || to === undefined) return;
-    for (const volume of volumesOf(state, transfer))
-      await this.#input.hosts.checkMove(from, to, volume, {
-        transferId: transfer.id,
-        replaces: hasData(state, volume, to),
-      });
+    await this.#input.hosts.checkMove(from, to, volumesOf(state, transfer), (volume) => hasData(state, volume, to));
   }
 
   /** True while a job of a finished transfer still uses the temporary data of one of these volumes. */
@@ -93,19 +97,25 @@ export class VolumeTransferController extends Controller {
   async #runStage(transfer: VolumeTransfer, stage: TransferStage): Promise<Retry | undefined> {
     const { queue, log } = this.context;
     const { id } = transfer;
+    const abort = new AbortController();
+    this.#copyAborts.set(id, abort);
     try {
-      await this.#execute(transfer, stage);
+      await this.#execute(transfer, stage, abort.signal);
       return undefined;
     } catch (error) {
-      const reason = reasonOf(error);
+      const reason = reasonOf(abort.signal.reason ?? error);
       log.warn("a volume transfer failed", { transfer: id, reason });
       const isDataLost = transfer.from === undefined && reason.includes(STAGED_DATA_MISSING_MESSAGE);
-      await queue.commit(isDataLost ? endTransfer(id, reason) : recordTransferFailure(id, reason));
+      await queue.commit(
+        isDataLost || isNoSpaceError(error) ? endTransfer(id, reason) : recordTransferFailure(id, reason),
+      );
       return queue.state.volumeTransfer.has(id) ? { reason } : undefined;
+    } finally {
+      this.#copyAborts.delete(id);
     }
   }
 
-  async #execute(transfer: VolumeTransfer, stage: TransferStage): Promise<void> {
+  async #execute(transfer: VolumeTransfer, stage: TransferStage, signal: AbortSignal): Promise<void> {
     const { queue, clock, worldOf } = this.context;
     const { hosts } = this.#input;
     const { state } = queue;
@@ -117,12 +127,12 @@ export class VolumeTransferController extends Controller {
     } else if (stage.kind === "release") {
       throw new Error(stage.reason);
     } else if (stage.kind === "copy" && from !== undefined) {
-      await this.#copyWhileRunning(id, from, to, volumes);
+      await this.#copyWhileRunning(id, from, to, volumes, signal);
       // Copying may take hours, so repeat the check that ran when the move was requested.
       const conflict = await this.#conflictOf(transfer);
       await queue.commit(conflict === undefined ? beginCutover(id, worldOf, clock.nowMs()) : endTransfer(id, conflict));
     } else {
-      if (from !== undefined) for (const volume of volumes) await hosts.copy(from, to, volume, true);
+      if (from !== undefined) for (const volume of volumes) await hosts.copy(from, to, volume, true, signal);
       const keptNames = await activateTransfer(this.#input.store, queue.state, transfer, clock.nowMs());
       await queue.commit(completeTransfer(id, keptNames));
     }
@@ -151,16 +161,23 @@ export class VolumeTransferController extends Controller {
     this.#needingCleanup.delete(transfer.id);
   }
 
-  async #copyWhileRunning(id: string, from: Node, to: Node, volumes: readonly Volume[]): Promise<void> {
+  async #copyWhileRunning(
+    id: string,
+    from: Node,
+    to: Node,
+    volumes: readonly Volume[],
+    signal: AbortSignal,
+  ): Promise<void> {
     const { queue, clock } = this.context;
     const { hosts } = this.#input;
     for (let pass = 1; pass <= MAX_PASSES; pass++) {
       const startedMs = clock.bootMs();
       for (const volume of volumes) {
         if (!queue.state.volumeTransfer.has(id)) return;
-        await hosts.copy(from, to, volume, false);
+        await hosts.copy(from, to, volume, false, signal);
       }
-      if (clock.bootMs() - startedMs < SHORT_PASS_MS) return;
+      // The second pass shows whether the target has space to replace the files that the services change.
+      if (pass > 1 && clock.bootMs() - startedMs < SHORT_PASS_MS) return;
     }
   }
 }

@@ -33,7 +33,7 @@ export class DavitError extends Error {
     message: string,
     options: {
       readonly kind?: ErrorKind | undefined;
-      readonly hint?: string;
+      readonly hint?: string | undefined;
       readonly details?: readonly ErrorDetail[];
       readonly cause?: unknown;
     } = {},
@@ -51,6 +51,11 @@ export class DiskFullError extends DavitError {
   constructor(message: string, options: { readonly hint?: string; readonly cause?: unknown } = {}) {
     super("storage_failed", message, options);
   }
+}
+
+/** Whether a node's disk has no space for the data of a volume. */
+export function isNoSpaceError(error: unknown): boolean {
+  return error instanceof DavitError && error.kind === "no_space";
 }
 
 /** Repeats `hint` under the name `wayOut`, which is part of the released JSON formats. */

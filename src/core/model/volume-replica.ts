@@ -36,4 +36,10 @@ export type VolumeReplica = {
   readonly isAbandoned?: true;
   /** The error of the last attempt. */
   readonly failure?: string;
+  /** The number of failed attempts of the current sync. Absent means 0. */
+  readonly failedTries?: number;
+  /** When the last sync was given up. Absent if a sync has succeeded since. */
+  readonly gaveUpAtMs?: WallMs;
+  /** The nodes that had no space for the first sync. Another node takes the replica if it can. */
+  readonly fullNodeIds?: readonly NodeId[];
 };

@@ -25,6 +25,4 @@ export type VolumeTransfer = {
   readonly failure?: string;
   /** The number of failed attempts. Absent means 0. */
   readonly failedTries?: number;
-  /** The number of cutovers that failed after the services had been stopped. Absent means 0. */
-  readonly failedStops?: number;
 };

@@ -115,7 +115,7 @@ function mapRunTimes(run: JobRun, mapTime: TimeMapper): JobRun {
 }
 
 function mapVolumeReplicaTimes(replica: VolumeReplica, mapTime: TimeMapper): VolumeReplica {
-  return mapTimeFields(replica, ["atMs", "arrivedAtMs", "doneAtMs"], mapTime);
+  return mapTimeFields(replica, ["atMs", "arrivedAtMs", "doneAtMs", "gaveUpAtMs"], mapTime);
 }
 
 function mapTimeFields<Kind extends object>(record: Kind, names: readonly (keyof Kind)[], mapTime: TimeMapper): Kind {

@@ -315,7 +315,7 @@ function planMove(
     return "";
   }
   if (view.volumeLockReason(task.record) !== undefined) {
-    builder.stopGracefully(task, reason);
+    builder.handOver(snapshot, task, reason);
     return "";
   }
   const version = versionFor(snapshot, task);

@@ -191,7 +191,9 @@ const TRAILER_BYTES = 22 * BLOCK_BYTES + 1;
  * Withholds the end of an archive until its producer has succeeded, because tar writes a valid end even after a read
  * error.
  */
-export async function* withholdEndUntilSuccess(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
+export async function* withholdEndUntilSuccess(
+  chunks: AsyncIterable<Uint8Array, unknown>,
+): AsyncGenerator<Uint8Array, void> {
   let withheld: Uint8Array = new Uint8Array();
   for await (const chunk of chunks) {
     const combined = Buffer.concat([withheld, chunk]);

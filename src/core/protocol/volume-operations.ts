@@ -2,8 +2,8 @@
 // `volumeOperation`, which streams bytes in both directions and ends the operation when the connection closes. The first
 // input frame holds the request as JSON, and the exit frame holds the outcome.
 
-import type { ErrorCode } from "../model/errors.ts";
 import type { BackupOperations } from "./backup-calls.ts";
+import type { ErrorCode, ErrorKind } from "../model/errors.ts";
 import type { TransferOperations } from "./volume-transfer-calls.ts";
 
 /** Maps the name of each operation to its `request` and `result`. */
@@ -18,6 +18,7 @@ export type VolumeOperationOutcome =
   | {
       readonly error: {
         readonly code: ErrorCode;
+        readonly kind?: ErrorKind | undefined;
         readonly message: string;
         readonly hint?: string | undefined;
         /** True if the cause is the direct connection to another node. */

@@ -1,10 +1,87 @@
 // Defines the agent operations that copy volume data: between nodes for moves and replicas, and as tar archives for
-// imports and exports.
+// imports and exports. One pass of a copy calls `describeCopy`, `scanChanges`, `prepareCopy`, `sendFiles` with
+// `receiveFiles`, and `saveListing`, in this order.
+
+import type { PeerListener, PeerRoute } from "./volume-operations.ts";
 
 /** The disk space that files occupy, or that is free. */
 export type Space = { readonly bytes: number; readonly inodes: number };
 
+/** A volume, and the staging volume that receives its data on the target node. */
+export type CopyNames = { readonly volume: string; readonly staging: string };
+
+/** With `isReplica`, the staging volume starts as hard links to the volume of the same name on the target node. */
+type CopyTarget = CopyNames & { readonly isReplica: boolean };
+
+/** The data that the target node already has. */
+export type CopyState = {
+  /** IDs of the folder with this data, and of the folder that it was linked from. Empty if there is no data. */
+  readonly folderIds: readonly string[];
+  /** A hash of the files' names, types, modes, owners, sizes and times. */
+  readonly digest?: string;
+};
+
+export type Changes = {
+  /** False if the source has no listing for the target's folder. Then all files count as changed. */
+  readonly isIncremental: boolean;
+  readonly hasChanges: boolean;
+  /** True if nothing but the top folder is to be sent. */
+  readonly isListEmpty: boolean;
+  /** The space of all files that are to be sent. */
+  readonly space: Space;
+  readonly largestFileBytes: number;
+  /** The total size of the holes in these files. */
+  readonly holeBytes: number;
+  /** The `CopyState.digest` of a complete copy. */
+  readonly digest: string;
+};
+
+/** With `isFinal`, nothing may write to the volume, so a file that changes or vanishes is an error. */
+type CopySource = CopyNames & { readonly isFinal: boolean };
+
+/** `delete` removes the files that the source no longer has. `update` sends the files that the last scan selected. */
+export type SendStep =
+  | { readonly kind: "delete" }
+  | ({ readonly kind: "update" } & Pick<Changes, "holeBytes" | "space">);
+
+/** The containers that `pauseUsers` has paused, and the systemd timer that resumes them if nothing else does. */
+export type Pause = { readonly containerIds: readonly string[]; readonly timer: string };
+
+export type ImportedArchive = { readonly replacedFiles: number; readonly isPreviousDataDeleted: boolean };
+
+/** Operations that lack space reject with the code `conflict` and the kind `no_space`. */
 export type TransferOperations = {
   /** Deletes a staging volume, if it exists. */
   discardStaging: { request: { readonly staging: string }; result: null };
+  describeCopy: { request: CopyTarget; result: CopyState };
+  /** Lists the source's files, and selects those that have changed since they were sent to one of the folders. */
+  scanChanges: { request: CopySource & Pick<CopyState, "folderIds">; result: Changes };
+  /** Checks the free space, and creates the staging volume unless it exists. */
+  prepareCopy: { request: CopyTarget & { readonly needed: Space }; result: { readonly folderId: string } };
+  sendFiles: { request: CopySource & { readonly step: SendStep; readonly peer: PeerRoute }; result: null };
+  receiveFiles: { request: CopyNames & { readonly peer: PeerListener }; result: null };
+  /** Records that the folder has the files of the last scan. Drops the listings of all folders not in `keep`. */
+  saveListing: { request: CopyNames & { readonly folderId: string; readonly keep: readonly string[] }; result: null };
+  /** Deletes the source's listings, so that the next pass sends all files. */
+  discardListings: { request: CopyNames; result: null };
+  /** Rejects with `conflict` if the volume cannot leave this node. Returns its size. */
+  checkMoveSource: { request: { readonly volume: string }; result: Space };
+  /**
+   * Rejects with `conflict` if the volumes cannot move to this node. `isKnown` means that data of the volume on this node
+   * belongs to the cluster.
+   */
+  checkMoveTarget: {
+    request: { readonly volumes: readonly (CopyNames & { readonly size: Space; readonly isKnown: boolean })[] };
+    result: null;
+  };
+  pauseUsers: { request: { readonly volumes: readonly string[]; readonly limitMs: number }; result: Pause };
+  /** Rejects if a container of the volumes is already running. */
+  resumeUsers: { request: Pause & { readonly volumes: readonly string[] }; result: null };
+  /** Outputs the volume's files as a tar archive. */
+  exportArchive: { request: { readonly volume: string }; result: null };
+  /**
+   * Unpacks the input into a new staging volume. With `mayDeletePrevious`, it deletes the volume's files if the disk
+   * has no space for both.
+   */
+  importArchive: { request: CopyNames & { readonly mayDeletePrevious: boolean }; result: ImportedArchive };
 };

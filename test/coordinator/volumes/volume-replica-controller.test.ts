@@ -8,7 +8,7 @@ import { VolumeReplicaController } from "../../../src/coordinator/volumes/volume
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
 import { beginCutover, moveVolume, completeTransfer } from "../../../src/core/commands/volumes/volume-transfers.ts";
 import { removeStaleData } from "../../../src/core/commands/volumes/volumes.ts";
-import { DiskFullError } from "../../../src/core/model/errors.ts";
+import { DavitError, DiskFullError } from "../../../src/core/model/errors.ts";
 import type { VolumeSpec } from "../../../src/core/model/service-spec.ts";
 import type { VolumeReplica } from "../../../src/core/model/volume-replica.ts";
 import type { State, World } from "../../../src/core/model/world.ts";
@@ -30,6 +30,7 @@ class Hosts {
   isPaused = false;
   staged: { version: number; isMixed: boolean } | undefined;
   copy: number | undefined;
+  fullNodeIds: readonly string[] = [];
   readonly #call: (what: string) => Promise<void>;
 
   constructor(call: (what: string) => Promise<void>) {
@@ -47,7 +48,8 @@ class Hosts {
 
   port(): VolumeReplicaClient {
     return {
-      sync: async () => {
+      sync: async (_from, to) => {
+        if (this.fullNodeIds.includes(to.id)) throw new DavitError("conflict", "no space", { kind: "no_space" });
         const before = this.version;
         const hasChanged = (this.staged?.version ?? this.copy) !== before || this.staged?.isMixed === true;
         // Data that changes while it is read gives an inconsistent mix of versions.
@@ -129,7 +131,7 @@ test("a volume replica is completed despite failures and restarts, is consistent
     fc.asyncProperty(fates, fc.boolean(), async (given, isBusy) => {
       const story = new Scenario(given);
       story.hosts.isBusy = isBusy;
-      for (let turn = 0; turn < 25; turn++) await story.wait(60_000);
+      for (let turn = 0; turn < 45; turn++) await story.wait(60_000);
       const { record, hosts, shop } = story;
       expect(record).toMatchObject({ nodeId: shop.other });
       expect(record?.failure).toBeUndefined();
@@ -143,6 +145,38 @@ test("a volume replica is completed despite failures and restarts, is consistent
     }),
     { seed: 11, numRuns: 20 },
   );
+});
+
+test("after three failures a replica sync is given up with an event, its partial data is deleted, and a new one starts later", async () => {
+  const story = new Scenario(["fails", "fails", "fails"]);
+  for (let turn = 0; turn < 6; turn++) await story.wait(10_000);
+  expect([story.hosts.staged, story.record?.atMs]).toEqual([undefined, undefined]);
+  expect(story.context.events.at(-1)?.message).toContain("its partial data is deleted: no answer");
+  await story.wait(300_000);
+  await story.wait(10_000);
+  expect([story.record?.atMs, story.record?.failure]).toEqual([expect.any(Number), undefined]);
+  story.stop();
+});
+
+test("a new replica goes to a node with space, also if that node had none at first, and a complete replica keeps its node", async () => {
+  const story = new Scenario();
+  const { shop, hosts } = story;
+  const third = shop.join("n3");
+  const waitMinutes = async (count: number): Promise<void> => {
+    for (let turn = 0; turn < count * 2; turn++) await story.wait(30_000);
+  };
+  hosts.fullNodeIds = [shop.other, third];
+  await waitMinutes(1);
+  const lastTried = story.record?.nodeId ?? "";
+  expect([story.record?.failure, story.record?.atMs]).toEqual(["no space", undefined]);
+  hosts.fullNodeIds = [lastTried];
+  await waitMinutes(6);
+  const { nodeId = "", atMs } = story.record ?? {};
+  expect([nodeId === lastTried, atMs]).toEqual([false, expect.any(Number)]);
+  hosts.fullNodeIds = [nodeId];
+  await waitMinutes(6);
+  expect(story.record).toMatchObject({ nodeId, failure: "no space", atMs: expect.any(Number) });
+  story.stop();
 });
 
 test("when a volume moves to the node that has its replica, the replica moves to the volume's old node", async () => {

@@ -110,8 +110,8 @@ test("a volume move finishes despite failures and restarts, or is abandoned afte
       const isGivenUp = story.events.some((event) => event.includes("given up after 3 failures"));
       expect([shop.place, story.isClean]).toEqual([isGivenUp ? shop.dataNode : shop.other, true]);
       expect(shop.world.state.volume.size).toBe(1);
-      if (isGivenUp) return expect(given.filter((fate) => fate === "fails").length).toBeGreaterThanOrEqual(3);
-      expect(story.done.slice(-2)).toEqual(["copy last", "place"]);
+      if (isGivenUp) expect(given.filter((fate) => fate === "fails").length).toBeGreaterThanOrEqual(3);
+      else expect(story.done.slice(-2)).toEqual(["copy last", "place"]);
     }),
     { seed: 7, numRuns: 25 },
   );
@@ -145,12 +145,24 @@ test("a volume move is abandoned without stopping the service if unrelated data 
   expect(story.events).toEqual(["volume.transfer_ended: move of volume data: the target has other data"]);
 });
 
+test.each([
+  [new Error("read error"), "given up after 3 failures: read error"],
+  [new DavitError("conflict", "no space", { kind: "no_space" }), "no space"],
+])("a volume move whose first step keeps failing ends without stopping the service: %s", async (error, reason) => {
+  const story = new Scenario([]);
+  story.failing.copy = error;
+  story.move(story.shop.other);
+  expect(await story.run()).toBe(true);
+  expect([story.stops, story.hasStagedData]).toEqual([0, false]);
+  expect(story.events.at(-1)).toBe(`volume.transfer_ended: move of volume data: ${reason}`);
+});
+
 test("a volume move that is cancelled between two attempts leaves no data on the target", async () => {
   const story = new Scenario([]);
   const { shop, clock } = story;
   story.failing.copy = new Error("no space left on device");
   story.move(shop.other);
-  await clock.advance(10_000);
+  await clock.advance(500);
   expect([story.hasStagedData, story.events.length]).toEqual([true, 1]);
   story.move(shop.dataNode);
   await clock.advance(10);

@@ -20,6 +20,8 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.down());
 
+const KEYS_FILE = "/var/lib/davit-ssh/.ssh/authorized_keys";
+
 type SizedVolume = VolumeView & { readonly sizes: readonly { readonly node: string; readonly bytes?: number }[] };
 
 test("`volume ls` shows sizes, `volume prune` deletes outdated copies of volume data, and `volume rm` deletes an unused volume", async () => {
@@ -161,7 +163,7 @@ test("a volume moves without data loss while its service writes to it, and the m
   const containers = await lab.on(first, "docker ps -q");
   await lab.on(home, `docker volume create moved_logs && echo leftover > ${logs}/other`);
   const refused = await shell(`$davit volume move moved_data ${home} --detach`);
-  expect(refused.stderr).toContain(`run docker volume rm moved_logs on ${home}`);
+  expect(refused.stderr).toContain("run docker volume rm moved_logs on that node");
   expect([refused.exitCode === 0, await lab.on(first, "docker ps -q")]).toEqual([false, containers]);
   await lab.on(home, "docker volume rm moved_logs");
   expect(await mustShell(`$davit volume move moved_data ${home} 2>&1`)).toContain(
@@ -170,12 +172,15 @@ test("a volume moves without data loss while its service writes to it, and the m
   // the data went directly from node to node, and the one-time key has been removed
   expect(await lab.on(home, "journalctl -u ssh")).toContain(`Accepted publickey for davit from ${lab.ip(first)} `);
   expect(coordinator.log).not.toContain("copy between two nodes failed");
-  for (const node of [first, home]) expect(await lab.on(node, "cd /run/davit/direct; ls; cat keys")).toBe("keys\nlock");
+  for (const node of [first, home]) expect(await lab.on(node, `ls /run/davit/pipes; wc -l < ${KEYS_FILE}`)).toBe("1");
   for (const afterMs of [700, 3_000]) {
     const to = cluster.nodes.find((node) => node !== home) ?? "";
     await coordinator.must(["volume", "move", "moved_data", to, "--detach"]);
     await new Promise((resolve) => setTimeout(resolve, afterMs));
     await coordinator.kill();
+    // a staging volume that no operation owns, as a crash leaves it, must be gone at the end too
+    const label = await lab.on(home, `docker volume inspect -f '{{index .Labels "davit.cluster"}}' moved_data`);
+    await lab.on(to, `docker volume create --label davit.cluster=${label} davit-incoming-leftover`);
     await coordinator.start();
     await waitUntil(`the volume is on ${to}`, 300_000, async () => (await nodeWithData("moved_data")) === to);
     await stack.untilRunning("db", 1, 60_000, [to]);
@@ -187,7 +192,7 @@ test("a volume moves without data loss while its service writes to it, and the m
   const count = (await lab.on(home, `cat ${data}/count`)).split("\n").map(Number);
   expect(count.findIndex((number, at) => number !== at + 1)).toBe(-1);
   expect(count.length).toBeGreaterThan(50);
-  expect(await incoming()).toBe("");
+  await waitUntil("no staging volume is left", 30_000, async () => (await incoming()) === "");
   await coordinator.must(["volume", "prune", "--yes"]);
   for (const node of cluster.nodes) {
     const has = (await lab.on(node, "docker volume ls -q")).includes("moved_data");
@@ -196,7 +201,7 @@ test("a volume moves without data loss while its service writes to it, and the m
   await stack.remove();
 }, 1_200_000);
 
-test("the one-time SSH key for a node-to-node volume copy allows one connection to the copy program, and no other command or port forwarding", async () => {
+test("the one-time SSH key for a copy to or from an agent of 0.2.0 allows one connection to the copy program, and no other command or port forwarding", async () => {
   const publicKey = await lab.on("n1", "ssh-keygen -q -t ed25519 -N '' -f /root/once && cat /root/once.pub");
   const ssh = `ssh -F none -i /root/once -o BatchMode=yes -o StrictHostKeyChecking=accept-new davit@${lab.ip("n2")}`;
   const accepted = lab.shell("n2", quoteArgv(acceptArgv(publicKey, ["tr", "a-z", "A-Z"])));

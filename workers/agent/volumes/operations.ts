@@ -3,9 +3,9 @@
 import type { VolumeOperationName } from "../../../src/core/protocol/volume-operations.ts";
 import { createBackupOperations } from "./backup/operations.ts";
 import type { VolumeOperation } from "./operation.ts";
-import { discardStaging } from "./staging.ts";
+import { TRANSFER_OPERATIONS } from "./transfer/operations.ts";
 
 export const VOLUME_OPERATIONS: { readonly [Name in VolumeOperationName]: VolumeOperation<Name> } = {
   ...createBackupOperations(),
-  discardStaging: (context, { staging }) => discardStaging(context, staging).then(() => null),
+  ...TRANSFER_OPERATIONS,
 };

@@ -121,9 +121,12 @@ export async function servePeer(
   }
 }
 
-/** Returns the shell command that copies its standard input to the pipe `in`, and the pipe `out` to its output. */
+/**
+ * Returns the shell command that copies its standard input to the pipe `in`, and the pipe `out` to its output. Like
+ * ssh, it exits when the program at the other end does.
+ */
 function bridgeCommand(folder: string): string {
-  return `exec 2>/dev/null 3>${folder}/in 4<${folder}/out; cat <&4 3>&- & exec cat >&3 4<&-`;
+  return `exec 2>/dev/null 3>${folder}/in 4<${folder}/out 5<&0; cat <&5 >&3 4<&- & exec cat <&4 3>&-`;
 }
 
 /** Creates a folder on tmpfs that the agent's group, and thus the SSH user, can enter. */

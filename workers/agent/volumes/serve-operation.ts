@@ -77,7 +77,7 @@ function readInput(
 }
 
 function toFailure(error: unknown): VolumeOperationOutcome {
-  const { code = "unavailable", hint } = error instanceof DavitError ? error : {};
+  const { code = "unavailable", kind, hint } = error instanceof DavitError ? error : {};
   const isPeerConnectionError = error instanceof PeerConnectionError;
-  return { error: { code, message: reasonOf(error), hint, isPeerConnectionError } };
+  return { error: { code, kind, message: reasonOf(error), hint, isPeerConnectionError } };
 }

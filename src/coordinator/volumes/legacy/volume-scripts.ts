@@ -1,13 +1,6 @@
-// Builds the commands that copy volume data between hosts, using GNU tar, find and the Docker CLI. New data is unpacked
+// Builds the commands that copy a replica between hosts, using GNU tar, find and the Docker CLI. New data is unpacked
 // into a separate incoming volume, and a rename puts it in place at the end. Each script can be killed at any point and
 // run again.
-
-import type { VolumeId } from "../../../core/model/ids.ts";
-
-/** Returns the name of the incoming volume: the Docker volume that collects a volume's new data. */
-export function incomingVolumeName(id: VolumeId): string {
-  return `davit-incoming-${id}`;
-}
 
 /**
  * The preamble of every script. `place` prints a volume's directory. `open` does the same for an incoming volume, and
@@ -72,38 +65,6 @@ const PACK_FUNCTION = `${CHECKED_FUNCTION}pack() {
 `;
 
 /**
- * Writes a volume to standard output as a tar archive. A file that changes meanwhile is archived as it was when it was
- * read.
- */
-export function exportArgv(volume: string): readonly string[] {
-  return volumeScript(
-    `${PACK_FUNCTION}
-path=$(place "$1") last=no
-checked /dev/null pack --pax-option=delete=atime,delete=ctime,delete=mtime -C "$path" .`,
-    volume,
-  );
-}
-
-/**
- * Unpacks a tar archive into an incoming volume, after deleting any data from an earlier attempt. The root folder gets
- * the owner and mode of the existing volume, unless the archive has an entry for it. Prints the number of files in the
- * existing volume.
- */
-export function receiveArgv(incoming: string, clusterId: string, volume: string): readonly string[] {
-  return volumeScript(
-    `docker volume rm "$1" >/dev/null 2>&1 || true
-path=$(open "$1" "$2")
-if old=$(place "$3" 2>/dev/null) && [ -d "$old" ]; then chown --reference="$old" "$path"; chmod "0$(stat -c %04a "$old")" "$path"; else old=; fi
-tar -x -p $extras -C "$path"
-sync -f "$path"
-{ find "$old" ! -type d -printf . 2>/dev/null || true; } | wc -c`,
-    incoming,
-    clusterId,
-    volume,
-  );
-}
-
-/**
  * Defines `list`, which prints one record per file: type, mode, owner, group, link count, size, mtime and name. The
  * mtime is cut to whole seconds, because not every file system stores fractions, and is omitted for directories.
  * Sockets are skipped, because they belong to running programs.
@@ -113,18 +74,6 @@ export const LIST_FUNCTION = `list() {
     sed -z 's/^\\([^ ]* [^ ]* [^ ]* [^ ]* [^ ]* [^ ]* -\\{0,1\\}[0-9]*\\)\\.[0-9]* /\\1 /' | sort -z
 }
 `;
-
-/** Lists the files that the incoming volume has received so far. */
-export function listArgv(incoming: string, clusterId: string): readonly string[] {
-  return volumeScript(
-    `${LIST_FUNCTION}
-path=$(open "$1" "$2")
-cd "$path"
-list`,
-    incoming,
-    clusterId,
-  );
-}
 
 export type TransferPass = {
   readonly volume: string;
@@ -158,31 +107,6 @@ checked /dev/null list >"$work/here"
 for side in there here; do cut -z -d' ' -f1,8- "$work/$side" | sort -z >"$work/$side.names"; done
 comm -z -23 "$work/there.names" "$work/here.names" | cut -z -d' ' -f2-`;
 
-/**
- * Reads the target's file list, records the files to send, and prints the names to delete on the target. It selects the
- * files that differ. It also selects all files that changed since the last pass began, because a changed file can keep
- * its size and mtime.
- */
-export function compareArgv(pass: TransferPass): readonly string[] {
-  return volumeScript(
-    `${LIST_FUNCTION}
-volume=$1 work=$2 last=$3
-if [ "$last" = yes ]; then
-  users=$(docker ps --filter "volume=$volume" --format '{{.Names}}')
-  if [ -n "$users" ]; then echo "container" $users "uses volume $volume" >&2; exit 1; fi
-fi
-path=$(place "$volume")
-mkdir -p -m 700 "$work"
-cat >"$work/there"
-# files that an earlier move left there may be damaged
-[ -e "$work/since" ] || { cut -z -d' ' -f8- "$work/there" | sort -z >"$work/suspect"; touch "$work/since"; }
-touch "$work/next"
-cd "$path"
-${COMPARE_LISTS_SCRIPT}`,
-    ...passArgs(pass),
-  );
-}
-
 /** Deletes the files whose names it reads from standard input. */
 export function removeArgv(incoming: string, clusterId: string): readonly string[] {
   return volumeScript('path=$(open "$1" "$2"); cd "$path"; xargs -0 -r rm -rf --', incoming, clusterId);
@@ -205,35 +129,11 @@ export function unpackArgv(incoming: string): readonly string[] {
   return volumeScript('path=$(place "$1"); tar -x -p $extras -C "$path"; sync -f "$path"', incoming);
 }
 
-/** Records that a pass is complete. The next pass sends the files that changed since the completed pass began. */
-export function completePassArgv(workDir: string): readonly string[] {
-  return volumeScript('rm -f "$1/suspect"; mv "$1/next" "$1/since"', workDir);
-}
-
 /** Fails unless the source's and the target's file lists are identical. */
 export const ASSERT_SAME_LISTS_SCRIPT = `if ! cmp -s "$work/there" "$work/here"; then
   echo "the copy differs from the volume:" $(comm -z -3 "$work/there" "$work/here" | tr '\\0\\n' '\\n?' | cut -d' ' -f8- | sort -u | head -3) >&2
   exit 1
 fi`;
-
-/** Reads the target's file list, and fails unless it matches the source volume. */
-export function verifyArgv({ volume, workDir: work }: Omit<TransferPass, "isLast">): readonly string[] {
-  return volumeScript(
-    `${LIST_FUNCTION}
-path=$(place "$1") work=$2
-cat >"$work/there"
-cd "$path"
-list >"$work/here"
-${ASSERT_SAME_LISTS_SCRIPT}`,
-    volume,
-    work,
-  );
-}
-
-/** Deletes a move's working directory with its file lists. */
-export function removeWorkDirArgv(workDir: string): readonly string[] {
-  return volumeScript('rm -rf "$1"', workDir);
-}
 
 export type SwapOptions = {
   readonly incoming: string;
@@ -249,22 +149,19 @@ export type SwapOptions = {
   readonly labels: Readonly<Record<string, string>>;
   /** If true, a missing incoming volume means that there is nothing to do. */
   readonly isOptional?: boolean;
-  /** The name of a new volume in which the replaced data is saved. If absent, the replaced data is deleted. */
-  readonly keepAs?: string | undefined;
 };
 
 /** The name of a file next to a replica's data. It records the time of the last sync and the source node. */
 export const SYNC_TIME_FILE = "davit-since";
 
 /** The name of a file next to a volume's data. It holds the ID of the transfer that delivered the data. */
-export const TRANSFER_MARKER_FILE = "davit-transfer";
+const TRANSFER_MARKER_FILE = "davit-transfer";
 
 /** The script's error message if the incoming data is missing. */
-export const INCOMING_DATA_MISSING_MESSAGE = "the new data is not there any more";
+const INCOMING_DATA_MISSING_MESSAGE = "the new data is not there any more";
 
 /**
- * Replaces a volume's data with the incoming data. The old data exists until the final rename. Prints the path of
- * `keepAs` if that volume exists.
+ * Replaces a volume's data with the incoming data. The old data exists until the final rename.
  */
 export function swapInArgv({
   incoming,
@@ -273,11 +170,10 @@ export function swapInArgv({
   replaces,
   labels,
   isOptional = false,
-  keepAs = "",
 }: SwapOptions): readonly string[] {
   return volumeScript(
-    `${isOptional ? 'place "$1" >/dev/null 2>&1 || exit 0\n' : ""}incoming=$1 volume=$2 transfer=$3 replaces=$4 keep=$5
-shift 5
+    `${isOptional ? 'place "$1" >/dev/null 2>&1 || exit 0\n' : ""}incoming=$1 volume=$2 transfer=$3 replaces=$4
+shift 4
 users=$(docker ps --filter "volume=$volume" --format '{{.Names}}')
 if [ -n "$users" ]; then echo "container" $users "uses volume $volume" >&2; exit 1; fi
 target=$(place "$volume" 2>/dev/null) || { docker volume create "$@" "$volume" >/dev/null; target=$(place "$volume"); }
@@ -289,13 +185,7 @@ if source=$(place "$incoming" 2>/dev/null) && [ -d "$source" ]; then
       echo "there is data in a volume $volume already, which is not from this cluster: delete or rename it" >&2; exit 1
     fi
     rm -rf "$aside"
-    if [ -n "$keep" ] && [ -n "$(ls -A "$target")" ]; then
-      docker volume create "$keep" >/dev/null
-      kept=$(place "$keep")
-      mv -T "$target" "$kept"
-    else
-      mv -T "$target" "$aside"
-    fi
+    mv -T "$target" "$aside"
   fi
   printf %s "$transfer" >"$mark"
   mv -T "$source" "$target"
@@ -305,13 +195,11 @@ elif [ "$(cat "$mark" 2>/dev/null)" != "$transfer" ]; then
   echo "${INCOMING_DATA_MISSING_MESSAGE}" >&2; exit 1
 fi
 rm -rf "$aside"
-docker volume rm "$incoming" >/dev/null 2>&1 || true
-[ -z "$keep" ] || place "$keep" 2>/dev/null || true`,
+docker volume rm "$incoming" >/dev/null 2>&1 || true`,
     incoming,
     volume,
     transferId,
     replaces ? "yes" : "no",
-    keepAs,
     ...Object.entries(labels).flatMap(([key, value]) => ["--label", `${key}=${value}`]),
   );
 }

@@ -3,7 +3,7 @@
 
 import { volumeHold } from "../../facts/volume-holds.ts";
 import { OLD_COPY_REASON, volumeReplicaOf, primaryNodeOf, staleDataNodesOf } from "../../facts/volume-replicas.ts";
-import { transferOf } from "../../facts/volume-transfers.ts";
+import { NO_SPACE_REASON, transferOf } from "../../facts/volume-transfers.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import type { DataHistory } from "../../model/data-history.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
@@ -15,7 +15,7 @@ import { type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { putPin } from "./node-data.ts";
 import { FIRST_PROTOCOL_WITH_COMMANDS } from "./volume-deletions.ts";
-import { volumeGroupOf } from "./volume-transfers.ts";
+import { MAX_FAILED_TRIES, volumeGroupOf } from "./volume-transfers.ts";
 
 /** Returns the changes that make the replica records (`volumeCopy`) match the volumes' replica settings (`copy`). */
 export function planVolumeReplicas(world: World, nowMs: number): readonly Change[] {
@@ -82,19 +82,25 @@ function planReplica(
   const existing = volumeIds.flatMap((volumeId) => volumeReplicaOf(state, volumeId) ?? [])[0];
   if (id === undefined) return [];
   const node = existing?.nodeId === primaryNodeId ? undefined : state.node.get(existing?.nodeId ?? "");
+  const fullNodeIds = existing?.fullNodeIds;
+  const isFull = (nodeId: NodeId): boolean => fullNodeIds?.includes(nodeId) === true;
   const recordOn = (nodeId: NodeId): readonly Change[] =>
     existing?.nodeId === nodeId && deepEqual(existing.volumeIds, volumeIds)
       ? []
-      : [...deletions, { op: "put", kind: "volumeCopy", record: { id, volumeIds, nodeId } }];
+      : [
+          ...deletions,
+          { op: "put", kind: "volumeCopy", record: { id, volumeIds, nodeId, ...(fullNodeIds && { fullNodeIds }) } },
+        ];
   const deletions = existing === undefined ? [] : [{ op: "delete", kind: "volumeCopy", id: existing.id } as const];
   if (existing?.isAbandoned === true) return deletions;
   // No task can start on such a node, so its replica could not be promoted.
   const isLeaving = node?.availability === "drain" || node?.confirmedDeadAtMs !== undefined;
-  if (node !== undefined && !isLeaving) return [...recordOn(node.id), ...noteNoReplica(state, volumeIds, undefined)];
+  if (node !== undefined && !isLeaving && !isFull(node.id))
+    return [...recordOn(node.id), ...noteNoReplica(state, volumeIds, undefined)];
   // A replica is given up only while its source is there to make a new one.
   if (node !== undefined && world.presence.get(primaryNodeId) !== "ready") return [];
   const placement = bestNodeFor(world, nowMs, volumeIds, primaryNodeId, (nodeId) =>
-    otherDataOn(state, volumes, nodeId),
+    isFull(nodeId) ? NO_SPACE_REASON : otherDataOn(state, volumes, nodeId),
   );
   if ("nodeId" in placement) return [...recordOn(placement.nodeId), ...noteNoReplica(state, volumeIds, undefined)];
   return [
@@ -138,6 +144,8 @@ export function replicaStage({ state, presence }: World, replica: VolumeReplica,
     const settings = state.volume.get(id)?.copy;
     return settings === undefined ? [] : (settings.everyMs ?? DEFAULT_REPLICA_SYNC_INTERVAL_MS);
   });
+  if (nowMs - (replica.gaveUpAtMs ?? -Infinity) < Math.min(DEFAULT_REPLICA_SYNC_INTERVAL_MS, ...intervalsMs))
+    return { kind: "wait" };
   const isDue =
     replica.doneAtMs === undefined ||
     replica.hasEmptyVolumes !== true ||
@@ -181,7 +189,19 @@ export function recordReplicaStaged(replica: VolumeReplica, atMs: number, histor
 export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): Update {
   return updateReplica(
     replica,
-    ({ failure, arrivedAtMs: stagedAtMs, stagedHistories: _histories, ...existing }, changeSet, state) => {
+    (
+      {
+        failure,
+        arrivedAtMs: stagedAtMs,
+        stagedHistories: _histories,
+        failedTries: _tries,
+        gaveUpAtMs: _gaveUp,
+        fullNodeIds: _full,
+        ...existing
+      },
+      changeSet,
+      state,
+    ) => {
       for (const id of existing.volumeIds) {
         const pin = state.volumePin.get(id);
         const { old: staleNodeIds = [] } = pin ?? {};
@@ -200,11 +220,27 @@ export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): Upda
   );
 }
 
-export function recordReplicaFailure(replica: VolumeReplica, failure: string): Update {
-  return updateReplica(replica, (existing, changeSet, state) => {
-    if (existing.failure === undefined)
-      addReplicaEvents(state, changeSet, existing, "volume.copy_failed", `could not be synced: ${failure}`);
-    return { ...existing, failure };
+export type SyncFailure = { readonly reason: string; readonly isNodeFull: boolean; readonly nowMs: number };
+
+/**
+ * Records a failed attempt. The sync is given up after MAX_FAILED_TRIES, or at once if the node has no space, and a new
+ * one starts later. Data that is completely staged is never given up, because its activation may be half done.
+ */
+export function recordReplicaFailure(replica: VolumeReplica, { reason, isNodeFull, nowMs }: SyncFailure): Update {
+  return updateReplica(replica, ({ failedTries: earlierTries = 0, ...existing }, changeSet, state) => {
+    const report = (text: string): void => addReplicaEvents(state, changeSet, existing, "volume.copy_failed", text);
+    const failedTries = earlierTries + 1;
+    if (existing.arrivedAtMs !== undefined || (failedTries < MAX_FAILED_TRIES && !isNodeFull)) {
+      if (existing.failure === undefined) report(`could not be synced: ${reason}`);
+      return { ...existing, failure: reason, failedTries: Math.min(failedTries, MAX_FAILED_TRIES) };
+    }
+    if (existing.gaveUpAtMs === undefined) report(`could not be synced, and its partial data is deleted: ${reason}`);
+    const record = { ...existing, failure: reason, gaveUpAtMs: nowMs };
+    // A complete replica is worth more than a newer one that does not exist yet, so it keeps its node.
+    if (!isNodeFull || existing.atMs !== undefined) return record;
+    // If this node was tried again, then all others were full too. They may have space by now.
+    const { nodeId, fullNodeIds = [] } = existing;
+    return { ...record, fullNodeIds: fullNodeIds.includes(nodeId) ? [nodeId] : [...fullNodeIds, nodeId] };
   });
 }
 

@@ -6,7 +6,7 @@
 import { checkNotOnHold } from "../../facts/volume-holds.ts";
 import { OLD_COPY_REASON, staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { canMountTogether } from "../../facts/per-replica-volumes.ts";
-import { isInUse, transferOf, uncopyableReason } from "../../facts/volume-transfers.ts";
+import { isInUse, transferOf, uncopyableReason, upgradeWaitReason } from "../../facts/volume-transfers.ts";
 import { DavitError } from "../../model/errors.ts";
 import { nextLineage } from "../../model/data-history.ts";
 import { idSourceFrom, type NodeId, type VolumeId } from "../../model/ids.ts";
@@ -14,6 +14,7 @@ import type { Change, EventDraft, Node, Volume } from "../../model/records.ts";
 import type { VolumePin } from "../../model/volume-pin.ts";
 import type { VolumeTransfer } from "../../model/volume-transfer.ts";
 import type { State, World } from "../../model/world.ts";
+import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../protocol/agent-features.ts";
 import { bestNodeFor, targetNodeProblem } from "../../place/volume-move.ts";
 import { type Command, type CommandOutcome, unchanged } from "../command.ts";
 import { recordReplacedData } from "./replaced-data.ts";
@@ -28,15 +29,21 @@ import { checkNoPendingDeletion, volumeExists, FIRST_PROTOCOL_WITH_COMMANDS } fr
 
 type WorldOf = (state: State) => World;
 
-/** Without `node`, the best node is chosen. */
-export type MoveInput = { readonly ref: string; readonly node?: string | undefined; readonly worldOf: WorldOf };
+export type MoveInput = {
+  readonly ref: string;
+  /** Without it, the best node is chosen. */
+  readonly node?: string | undefined;
+  /** Nodes that may not be chosen, each with the reason. */
+  readonly unsuitableNodes?: ReadonlyMap<NodeId, string>;
+  readonly worldOf: WorldOf;
+};
 
 /**
  * Starts moving a volume, together with the other volumes that its services mount. Naming the node that currently has
  * the data cancels an unfinished move. Throws `conflict` if the volume cannot move, and `unavailable` if a node is
  * disconnected.
  */
-export function moveVolume({ ref, node, worldOf }: MoveInput): Command<Volume> {
+export function moveVolume({ ref, node, unsuitableNodes, worldOf }: MoveInput): Command<Volume> {
   return (state, { nowMs, newId }) => {
     const volume = resolveDataVolume(state, ref, "move volume");
     const existing = transferOf(state, volume.id);
@@ -47,7 +54,7 @@ export function moveVolume({ ref, node, worldOf }: MoveInput): Command<Volume> {
     const volumes = volumeGroupOf(state, volume, from.id);
     const to =
       node === undefined
-        ? chooseTargetNode(world, nowMs, volumes, from, prefix)
+        ? chooseTargetNode(world, nowMs, volumes, from, prefix, unsuitableNodes)
         : findByNameOrId("node", state.node.values(), node);
     if (existing !== undefined && from.id === to.id && existing.from !== undefined)
       return endTransfer(existing.id, `stays on ${from.name}, as you asked`, volume)(state);
@@ -77,12 +84,19 @@ export function moveVolume({ ref, node, worldOf }: MoveInput): Command<Volume> {
   };
 }
 
-function chooseTargetNode(world: World, nowMs: number, volumes: readonly Volume[], from: Node, prefix: string): Node {
+function chooseTargetNode(
+  world: World,
+  nowMs: number,
+  volumes: readonly Volume[],
+  from: Node,
+  prefix: string,
+  unsuitableNodes: MoveInput["unsuitableNodes"],
+): Node {
   const volumeIds = volumes.map(({ id }) => id);
   // An old copy may have writes that exist nowhere else, so only a user chooses its node.
   const staleNodeIds = volumes.flatMap((volume) => staleDataNodesOf(world.state, volume));
   const placement = bestNodeFor(world, nowMs, volumeIds, from.id, (id) =>
-    staleNodeIds.includes(id) ? OLD_COPY_REASON : undefined,
+    staleNodeIds.includes(id) ? OLD_COPY_REASON : unsuitableNodes?.get(id),
   );
   const node = "nodeId" in placement ? world.state.node.get(placement.nodeId) : undefined;
   if (node !== undefined) return node;
@@ -152,10 +166,15 @@ function checkCopyable(volume: Volume, prefix: string): void {
   });
 }
 
-function checkNodeCanCopy({ state, presence }: World, { id, name }: Node, prefix: string): void {
+function checkNodeCanCopy(
+  { state, presence }: World,
+  { id, name }: Node,
+  prefix: string,
+  firstProtocol = FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS,
+): void {
   if (presence.get(id) !== "ready")
     throw new DavitError("unavailable", `${prefix}: ${name} does not answer`, { hint: "see davit node ls" });
-  if ((state.nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_COMMANDS) return;
+  if ((state.nodeStatus.get(id)?.protocol ?? 1) >= firstProtocol) return;
   throw new DavitError("not_supported", `${prefix}: the agent of ${name} is too old to copy data`, {
     hint: "run davit upgrade, then try again",
   });
@@ -183,7 +202,8 @@ export function resolveDataSource(
   checkCopyable(volume, prefix);
   const node =
     nodeRef === undefined ? dataNodeOf(state, volume, prefix) : findByNameOrId("node", state.node.values(), nodeRef);
-  checkNodeCanCopy(worldOf(state), node, prefix);
+  // Backups also work on agents that have no volume operations.
+  checkNodeCanCopy(worldOf(state), node, prefix, verb === "export" ? undefined : FIRST_PROTOCOL_WITH_COMMANDS);
   return { volume, node };
 }
 
@@ -252,10 +272,12 @@ export function transferStage({ state, presence }: World, transfer: VolumeTransf
   if (!state.node.has(to)) return { kind: "end", reason: "ended: the node was removed" };
   if (!volumeIds.every(isStillOnSource)) return { kind: "end", reason: "ended: the data was given up" };
   const disconnectedId = [to, ...(from === undefined ? [] : [from])].find((id) => presence.get(id) !== "ready");
-  if (disconnectedId !== undefined)
-    return isLocked === true && from !== undefined
-      ? { kind: "release", reason: `${state.node.get(disconnectedId)?.name ?? "a node"} does not answer` }
-      : { kind: "wait" };
+  const reason =
+    disconnectedId === undefined
+      ? upgradeWaitReason(state, transfer)
+      : `${state.node.get(disconnectedId)?.name ?? "a node"} does not answer`;
+  if (reason !== undefined)
+    return isLocked === true && from !== undefined ? { kind: "release", reason } : { kind: "wait" };
   if (isLocked !== true) return { kind: "copy" };
   return { kind: isInUse(state, transfer) ? "wait" : "place" };
 }
@@ -277,11 +299,8 @@ export function beginCutover(id: VolumeTransfer["id"], worldOf: WorldOf, nowMs: 
   };
 }
 
-/**
- * The maximum number of failed cutovers (`failedStops`) before a transfer is abandoned. Each cutover interrupts the
- * services.
- */
-const MAX_FAILED_CUTOVERS = 3;
+/** The number of failed attempts, in any step, after which a transfer or a replica sync is given up. */
+export const MAX_FAILED_TRIES = 3;
 
 /**
  * Records a failed attempt. After a failed move, the services restart on the old node. After a failed import, they wait
@@ -293,16 +312,14 @@ export function recordTransferFailure(id: VolumeTransfer["id"], failure: string)
     if (transfer === undefined) return unchanged(undefined);
     const { isHeld: isLocked, ...rest } = transfer;
     const failedTries = (transfer.failedTries ?? 0) + 1;
-    const failedStops = (transfer.failedStops ?? 0) + (isLocked === true ? 1 : 0);
-    if (failedStops >= MAX_FAILED_CUTOVERS)
-      return endTransfer(id, `given up after ${failedStops} failures: ${failure}`)(state);
+    if (failedTries >= MAX_FAILED_TRIES)
+      return endTransfer(id, `given up after ${failedTries} failures: ${failure}`)(state);
     const staysLocked = isLocked === true && transfer.from === undefined;
     const changeSet = new ChangeSet();
     const record = {
       ...rest,
       failure,
       failedTries,
-      ...(failedStops > 0 ? { failedStops } : {}),
       ...(staysLocked ? { isHeld: true as const } : {}),
     };
     changeSet.change({ op: "put", kind: "volumeTransfer", record });

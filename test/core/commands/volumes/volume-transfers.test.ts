@@ -56,6 +56,26 @@ describe("volume move", () => {
     expect(shop.pin).toMatchObject({ nodeIds: [shop.other], madeOn: [shop.other], old: [shop.dataNode] });
   });
 
+  test("a volume move stops the service's only task without draining its connections", () => {
+    const shop = new Shop();
+    const [task] = shop.world.state.task.values();
+    hold(shop, startMove(shop));
+    expect(shop.world.state.task.get(task?.id ?? "")).toMatchObject({ isLastServing: true });
+  });
+
+  test("on an agent of davit 0.2.0, a volume move or import is refused, and a move in progress releases its service and waits", () => {
+    const shop = new Shop();
+    const transfer = startMove(shop);
+    hold(shop, transfer);
+    shop.world.useOldAgent(shop.dataNode, 4);
+    expect(stage(shop)).toBe("release");
+    shop.run(recordTransferFailure(transfer.id, "too old"));
+    expect(stage(shop)).toBe("wait");
+    shop.run(endTransfer(transfer.id, "cancelled"));
+    expect(() => startMove(shop)).toThrow("too old to copy data");
+    expect(() => shop.run(importVolume({ ref: "data", worldOf: worldOf(shop) }))).toThrow("too old to copy data");
+  });
+
   test("when a volume move fails after the service has stopped, the service resumes on the source node", () => {
     const shop = new Shop();
     const transfer = startMove(shop);

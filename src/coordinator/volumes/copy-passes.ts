@@ -1,0 +1,99 @@
+// Copies a volume into a staging volume on another node, for a move or a replica. Each pass sends the files that have
+// changed since the previous one, and rsync sends only the changed parts of those files.
+
+import { DavitError } from "../../core/model/errors.ts";
+import type { Node } from "../../core/model/records.ts";
+import type { Changes, CopyNames, SendStep, Space } from "../../core/protocol/volume-transfer-calls.ts";
+import type { HostCommands } from "../../ports/host-shell.ts";
+import { installPackages } from "../../ssh/bootstrap/engine.ts";
+import type { VolumeOperations } from "../agent-client/volume-operations.ts";
+import type { PeerPipe } from "./peer-pipes.ts";
+
+export type CopyTransports = {
+  readonly shell: (node: Node) => HostCommands;
+  readonly operations: VolumeOperations;
+  readonly peerPipe: PeerPipe;
+};
+
+export type Copy = {
+  readonly from: Node;
+  readonly to: Node;
+  readonly names: CopyNames;
+  readonly isReplica: boolean;
+  readonly signal?: AbortSignal | undefined;
+};
+
+/** `digest` describes the source at the start of the pass. */
+export type PassResult = { readonly hasChanged: boolean; readonly digest: string };
+
+/** With `isFinal`, the volume's services are stopped or paused. Such a pass fails rather than copy everything again. */
+export async function runPass(transports: CopyTransports, copy: Copy, isFinal: boolean): Promise<PassResult> {
+  const { call } = transports.operations;
+  const { from, to, names, isReplica, signal } = copy;
+  const scan = (folderIds: readonly string[]): Promise<Changes> =>
+    call(from, "scanChanges", { ...names, isFinal, folderIds }, { signal });
+  const target = await call(to, "describeCopy", { ...names, isReplica }, { signal });
+  let changes = await scan(target.folderIds);
+  if (!changes.hasChanges && changes.digest === target.digest) return { hasChanged: false, digest: changes.digest };
+  if (isFinal && !(changes.hasChanges && changes.isIncremental)) throw await rejectCopy(transports, copy);
+  // The source is unchanged, so something else has changed the copy.
+  if (!changes.hasChanges) changes = await scan([]);
+  if (!isFinal) for (const node of [from, to]) await installRsync(transports.shell(node));
+  const isTargetEmpty = target.digest === undefined;
+  const needed = neededSpace(changes, !isReplica && !isTargetEmpty);
+  const { folderId } = await call(to, "prepareCopy", { ...names, isReplica, needed }, { signal });
+  // The first step also sets the attributes of the top folder, which the second does only if it has a file to send.
+  if (!isTargetEmpty || changes.isListEmpty) await send(transports, copy, isFinal, { kind: "delete" });
+  const { space, holeBytes } = changes;
+  if (!changes.isListEmpty) await send(transports, copy, isFinal, { kind: "update", space, holeBytes });
+  await call(from, "saveListing", { ...names, folderId, keep: target.folderIds }, { signal });
+  return { hasChanged: true, digest: changes.digest };
+}
+
+/** Rejects unless the target's files match the digest of a final pass. */
+export async function verifyCopy(transports: CopyTransports, copy: Copy, digest: string | undefined): Promise<void> {
+  const { to, names, isReplica, signal } = copy;
+  const target = await transports.operations.call(to, "describeCopy", { ...names, isReplica }, { signal });
+  if (digest === undefined || target.digest !== digest) throw await rejectCopy(transports, copy);
+}
+
+/** Makes the next pass send all files, and returns the error to report. */
+async function rejectCopy({ operations }: CopyTransports, { from, to, names }: Copy): Promise<DavitError> {
+  await operations.call(from, "discardListings", names);
+  return new DavitError(
+    "unavailable",
+    `the copy of ${names.volume} on ${to.name} differs from the data on ${from.name}`,
+  );
+}
+
+/**
+ * A replica keeps the old version of each changed file until the sync is complete. Later passes of a move replace one
+ * file at a time.
+ */
+function neededSpace({ space, largestFileBytes }: Changes, replacesFiles: boolean): Space {
+  return replacesFiles ? { bytes: largestFileBytes, inodes: 1 } : space;
+}
+
+async function send(
+  { operations, peerPipe }: CopyTransports,
+  { from, to, names, signal }: Copy,
+  isFinal: boolean,
+  step: SendStep,
+): Promise<void> {
+  await peerPipe(
+    {
+      node: from,
+      start: (peer, options) => operations.stream(from, "sendFiles", { ...names, isFinal, step, peer }, options),
+    },
+    { node: to, start: (peer, options) => operations.stream(to, "receiveFiles", { ...names, peer }, options) },
+    signal,
+  );
+}
+
+/** Hosts that joined with davit 0.2.0 or earlier have no rsync yet. */
+async function installRsync(host: HostCommands): Promise<void> {
+  const has = async (program: string): Promise<boolean> =>
+    (await host.exec([program, "--version"], { root: true })).exitCode === 0;
+  if (await has("rsync")) return;
+  await installPackages(host, { with: (await has("apt-get")) ? "apt" : "dnf", packages: ["rsync"], refresh: false });
+}

@@ -1,0 +1,91 @@
+// Replicates a volume to a second node with shell scripts, if one of the two agents is from davit 0.2.0.
+
+import type { VolumeId } from "../../../core/model/ids.ts";
+import type { Node, Volume } from "../../../core/model/records.ts";
+import {
+  compareReplicaArgv,
+  type ReplicaVolumes,
+  deletedFilesArgv,
+  createStagingArgv,
+  stagingVolumeName,
+  saveSyncTimeArgv,
+  listReplicaArgv,
+  pauseArgv,
+  resumeArgv,
+  syncTimeArgv,
+  verifyReplicaArgv,
+} from "./replica-scripts.ts";
+import { STATE_DIR } from "../../../ssh/paths.ts";
+import { discardArgv, swapInArgv, removeArgv, sendArgv, unpackArgv } from "./volume-scripts.ts";
+import { discardOutput } from "../../agent-client/host-stream.ts";
+import type { VolumeClientInput } from "../volume-client.ts";
+import type { VolumeReplicaClient } from "../volume-replica-client.ts";
+
+export function createLegacyReplicaClient(
+  { clusterId, stream, pipe }: Pick<VolumeClientInput, "clusterId" | "stream" | "pipe">,
+  maxPauseMs: number,
+): VolumeReplicaClient {
+  const listReplica = (to: Node, volume: Volume): AsyncIterable<Uint8Array> =>
+    stream(to, listReplicaArgv(volumeNamesOf(volume)));
+  return {
+    sync: async (from, to, volume, isPaused) => {
+      const workDir = workDirOf(volume.id);
+      const volumeNames = volumeNamesOf(volume);
+      const pass = { volume: volume.name, workDir, nodeId: from.id, isPaused };
+      const changeCount = await readText(stream(from, compareReplicaArgv(pass), listReplica(to, volume)));
+      if (Number(changeCount) === 0) return false;
+      await discardOutput(stream(to, createStagingArgv(volumeNames, clusterId)));
+      await discardOutput(
+        stream(to, removeArgv(volumeNames.staging, clusterId), stream(from, deletedFilesArgv(workDir))),
+      );
+      const send = sendArgv({ volume: volume.name, workDir, isLast: isPaused });
+      await pipe({ node: from, argv: send }, { node: to, argv: unpackArgv(volumeNames.staging) });
+      await discardOutput(
+        stream(to, saveSyncTimeArgv(volumeNames.staging), stream(from, syncTimeArgv(workDir, from.id))),
+      );
+      return true;
+    },
+    pause: (from, volumes) =>
+      discardOutput(stream(from, pauseArgv(pauseStateDirOf(volumes), maxPauseMs / 1_000, namesOf(volumes)))),
+    resume: (from, volumes) => discardOutput(stream(from, resumeArgv(pauseStateDirOf(volumes), namesOf(volumes)))),
+    verify: (from, to, volume) =>
+      discardOutput(stream(from, verifyReplicaArgv(workDirOf(volume.id)), listReplica(to, volume))),
+    activate: async (to, volume, options) => {
+      const labels = { ...volume.labels, "davit.cluster": clusterId };
+      const swapOptions = {
+        ...options,
+        incoming: stagingVolumeName(volume.id),
+        volume: volume.name,
+        labels,
+        isOptional: true,
+      };
+      await discardOutput(stream(to, swapInArgv(swapOptions)));
+    },
+    discard: (to, id) => discardOutput(stream(to, discardArgv(stagingVolumeName(id)))).catch(() => undefined),
+  };
+}
+
+function volumeNamesOf({ id, name }: Volume): ReplicaVolumes {
+  return { staging: stagingVolumeName(id), volume: name };
+}
+
+/** Returns the directory in which a node keeps the file lists of a replicated volume. */
+function workDirOf(id: VolumeId): string {
+  return `${STATE_DIR}/copies/${id}`;
+}
+
+/** Returns the directory in which a node records the paused containers of volumes that are replicated together. */
+function pauseStateDirOf([first]: readonly Volume[]): string {
+  return `${STATE_DIR}/copies/${first?.id ?? "none"}`;
+}
+
+function namesOf(volumes: readonly Volume[]): readonly string[] {
+  return volumes.map(({ name }) => name);
+}
+
+async function readText(output: AsyncIterable<Uint8Array>): Promise<string> {
+  const decoder = new TextDecoder();
+  let text = "";
+  for await (const bytes of output) text += decoder.decode(bytes, { stream: true });
+  return text;
+}

@@ -1,0 +1,23 @@
+// Finds the staging volumes that recorded operations use. Pure.
+
+import type { NodeId } from "../model/ids.ts";
+import { stagingName } from "../model/staging-volume.ts";
+import type { State } from "../model/world.ts";
+
+/** Returns the names of the staging volumes that a transfer, a restore or a replica may have on this node. */
+export function ownedStagingNames(
+  { volumeTransfer, volumeBackup, volumeCopy }: State,
+  nodeId: NodeId,
+): readonly string[] {
+  const transferred = [...volumeTransfer.values()].flatMap(({ to, volumeIds }) => (to === nodeId ? volumeIds : []));
+  const restored = [...volumeBackup.values()].flatMap(({ id, run }) =>
+    run !== undefined && run.kind !== "backup" && (run.nodeId ?? nodeId) === nodeId ? [id] : [],
+  );
+  const replicated = [...volumeCopy.values()].flatMap((replica) =>
+    replica.nodeId === nodeId ? replica.volumeIds : [],
+  );
+  return [
+    ...[...transferred, ...restored].map((id) => stagingName("incoming", id)),
+    ...replicated.map((id) => stagingName("copying", id)),
+  ];
+}

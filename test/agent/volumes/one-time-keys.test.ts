@@ -1,0 +1,12 @@
+// Tests how the agent finds the files in which it may authorize a one-time SSH key.
+
+import { expect, test } from "vitest";
+import { keysFilesOf } from "../../../workers/agent/volumes/one-time-keys.ts";
+
+test.each([
+  ["port 22\nauthorizedkeysfile .ssh/authorized_keys\n", ["/var/lib/davit-ssh/.ssh/authorized_keys"]],
+  ["AuthorizedKeysFile /etc/ssh/keys/%u %h/keys\n", ["/etc/ssh/keys/davit", "/var/lib/davit-ssh/keys"]],
+  ["", ["/var/lib/davit-ssh/.ssh/authorized_keys"]],
+])("the settings %j of sshd name the key files %j", (settings, files) => {
+  expect(keysFilesOf(settings)).toEqual(files);
+});

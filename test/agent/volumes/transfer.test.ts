@@ -1,0 +1,275 @@
+// Tests moves, replicas, imports and exports from the coordinator's clients to the agent's operations, with the real
+// rsync and tar. The tests change owners and mount a small disk, so they need root.
+
+import { spawnSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { afterAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
+import { createVolumeClient, type VolumeClientInput } from "../../../src/coordinator/volumes/volume-client.ts";
+import { createVolumeReplicaClient } from "../../../src/coordinator/volumes/volume-replica-client.ts";
+import type { Volume } from "../../../src/core/model/records.ts";
+import { validateTarStream } from "../../../src/core/protocol/tar-validation.ts";
+import type { VolumeUser } from "../../../src/ports/engine-volumes.ts";
+import { isHarmless } from "../../../workers/agent/volumes/transfer/file-errors.ts";
+import { tarOf } from "../../tar-archive.ts";
+import { LocalNode, localTransports } from "./local-node.ts";
+
+const [from, to] = [new LocalNode("n1"), new LocalNode("n2")];
+const input = {
+  ...localTransports(from, to),
+  clusterId: "c",
+  hasOperations: () => true,
+} as unknown as VolumeClientInput;
+const [volumes, replicas] = [createVolumeClient(input), createVolumeReplicaClient(input)];
+const VOLUME = { id: "v1", name: "data", labels: {} } as Volume;
+const [DATA, INCOMING, COPYING] = ["data", "davit-incoming-v1", "davit-copying-v1"].map(
+  (name) => `volumes/${name}/_data`,
+) as [string, string, string];
+const CONTAINER: VolumeUser = { id: "1", name: "db", state: "running", labels: {} };
+
+beforeEach(() => {
+  for (const host of [from, to]) host.reset();
+  from.sh(`mkdir -p ${DATA}/a; cd ${DATA}; head -c 100000 /dev/urandom > a/large; echo 1 > small`);
+});
+afterAll(() => {
+  for (const host of [from, to]) host.remove();
+});
+
+/** Describes all that a copy must preserve. */
+function contentsOf(host: LocalNode, folder: string): string {
+  return host.sh(`cd ${folder}; export LC_ALL=C
+    find . -printf '%p %y %m %U %G %Ts %l\\n' | sort
+    find . -type f -print0 | sort -z | xargs -0 -r sha256sum
+    find . -print0 | sort -z | xargs -0 getfattr -h -d -m '^(user|trusted|system)' -e hex`);
+}
+
+const write = (script: string): string => from.sh(`cd ${DATA}; ${script}`);
+const copy = (isLast = false): Promise<void> => volumes.copy(from.node, to.node, VOLUME, isLast);
+const sync = (): Promise<boolean> => replicas.sync(from.node, to.node, VOLUME, false);
+const activateReplica = (): string =>
+  to.sh(`rm -rf ${DATA}; mkdir -p volumes/data; mv ${COPYING} ${DATA}; rm -r volumes/davit-copying-v1`);
+const checkMove = (isKnown = false): Promise<void> => volumes.checkMove(from.node, to.node, [VOLUME], () => isKnown);
+
+async function* chunksOf(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
+  for (let offset = 0; offset < bytes.length; offset += 65_536) yield bytes.subarray(offset, offset + 65_536);
+}
+
+/** Gives the node's volumes a small disk. */
+function mountDisk(host: LocalNode, options: string): void {
+  host.sh(`mount -t tmpfs -o ${options} tmpfs volumes`);
+  onTestFinished(() => void host.sh("umount -l volumes"));
+}
+
+/** Mounts a regular file over `a/large` that cannot be read: the loopback interface has no speed. */
+function failReads(file = "/sys/class/net/lo/speed"): () => void {
+  write(`mount --bind -o ro ${file} a/large`);
+  const repair = (): void => void write("! mountpoint -q a/large || umount a/large");
+  onTestFinished(repair);
+  return repair;
+}
+
+const CHANGES = {
+  "a file changes and keeps its size and time": "touch -r small ../time; echo 2 > small; touch -r ../time small",
+  "two folders with equal-looking files swap names": "mv current old; mv next current; mv old next",
+  "only a mode and an owner change": "chmod 600 small; chown 33:44 a/large; chown -h 5:5 link",
+  "attributes are removed": "setfattr -x user.mark a; setfattr -x trusted.mark small; setfacl -b a/large",
+  "the top folder's mode and attributes change": "chmod 2750 .; chown 999 .; setfattr -n user.top -v 1 .",
+  "a file and a folder swap types": "rm -r a small; echo 3 > a; mkdir small; echo 4 > small/x",
+  "a folder becomes a symbolic link": "rm -r a; ln -s /nowhere a",
+  "everything is deleted": "find . -mindepth 1 -delete; chmod 700 .",
+};
+
+function fill(): void {
+  write(`mkdir current next empty; echo 1.0.1 > current/VERSION; echo 1.0.2 > next/VERSION; touch -d 2020-01-01 */VERSION
+    ln -s /etc/hostname link; mkfifo fifo; touch '#comment' $'new\\nline' $'caf\\xe9' ' space' '*'
+    setfattr -n user.mark -v 1 a; setfattr -n trusted.mark -v 1 small; setfacl -m u:33:r a/large`);
+}
+
+describe.each(Object.entries(CHANGES))("when %s", (_name, change) => {
+  test("the last pass of a move makes the copy equal", async () => {
+    fill();
+    await copy();
+    expect(contentsOf(to, INCOMING)).toBe(contentsOf(from, DATA));
+    write(change);
+    await copy(true);
+    expect(contentsOf(to, INCOMING)).toBe(contentsOf(from, DATA));
+  });
+
+  test("the next replica is equal, and the complete replica stays as it was", async () => {
+    fill();
+    await sync();
+    activateReplica();
+    const before = contentsOf(from, DATA);
+    write(change);
+    expect([await sync(), await sync()]).toEqual([true, false]);
+    expect([contentsOf(to, DATA), contentsOf(to, COPYING)]).toEqual([before, contentsOf(from, DATA)]);
+  });
+});
+
+describe("a copy", () => {
+  test("keeps holes, and hard links also after one name's folder was renamed", async () => {
+    write("truncate -s 50M sparse; echo end >> sparse; ln small a/same");
+    await copy();
+    write("mv a b");
+    await copy(true);
+    expect(to.sh(`cd ${INCOMING}; find . -samefile small | sort`)).toBe("./b/same\n./small");
+    expect(Number(to.sh(`stat -c %b ${INCOMING}/sparse`))).toBeLessThan(100);
+  });
+
+  test("sends only the changed part of a large file, and nothing if no file has changed", async () => {
+    write("head -c 20000000 /dev/urandom > big");
+    await sync();
+    activateReplica();
+    expect([await sync(), to.sh("ls volumes")]).toEqual([false, "data"]);
+    write("dd if=/dev/urandom of=big bs=100000 count=1 seek=77 conv=notrunc status=none");
+    from.sentBytes = 0;
+    await sync();
+    expect(from.sentBytes).toBeGreaterThan(100_000);
+    expect(from.sentBytes).toBeLessThan(300_000);
+    expect(contentsOf(to, COPYING)).toBe(contentsOf(from, DATA));
+  });
+
+  test("repairs a replica from which a file was deleted", async () => {
+    await sync();
+    activateReplica();
+    to.sh(`rm ${DATA}/small`);
+    expect(await sync()).toBe(true);
+    expect(contentsOf(to, COPYING)).toBe(contentsOf(from, DATA));
+  });
+
+  test("fails if a file cannot be read, and the next attempt sends that file", async () => {
+    const repair = failReads();
+    await expect(copy()).rejects.toThrow(/read errors mapping .*a\/large/);
+    repair();
+    await copy();
+    expect(contentsOf(to, INCOMING)).toBe(contentsOf(from, DATA));
+  });
+
+  test("accepts a file that vanishes while the services run, but not in the last pass", async () => {
+    from.beforeOperation = (name) => void (name === "sendFiles" && write("rm -f brief"));
+    write("touch brief");
+    await copy();
+    write("touch brief");
+    await expect(copy(true)).rejects.toThrow("brief");
+  });
+
+  test("fails in the last pass if a container still runs, or if the copied data has changed", async () => {
+    await copy();
+    from.users = [CONTAINER];
+    await expect(copy(true)).rejects.toThrow("container db uses volume data");
+    from.users = [];
+    to.sh(`rm ${INCOMING}/a/large`);
+    write("echo 2 > small");
+    await expect(copy(true)).rejects.toThrow("the copy of data on n2 differs from the data on n1");
+    await copy();
+    await copy(true);
+    expect(contentsOf(to, INCOMING)).toBe(contentsOf(from, DATA));
+  });
+
+  test("can leave a node whose disk is full", async () => {
+    mountDisk(from, "size=1m");
+    from.sh(`mkdir -p ${DATA}; cat /dev/urandom > ${DATA}/all 2>/dev/null || true`);
+    await copy();
+    await copy(true);
+    expect(contentsOf(to, INCOMING)).toBe(contentsOf(from, DATA));
+  });
+});
+
+describe("a move is refused", () => {
+  test.each([
+    ["size=64k", "the data needs 1"],
+    ["nr_inodes=103", "the data needs 4 inodes"],
+  ])("if the target disk has %s, and so is a replica sync, which leaves nothing behind", async (options, reason) => {
+    mountDisk(to, options);
+    await expect(checkMove()).rejects.toThrow(`cannot move volume data to n2: n2: not enough disk space: ${reason}`);
+    await expect(sync()).rejects.toMatchObject({ code: "conflict", kind: "no_space" });
+    expect(to.sh("ls volumes")).toBe("");
+  });
+
+  test("if the target has other data under the volume's name", async () => {
+    to.sh(`mkdir -p ${DATA}`);
+    await checkMove();
+    to.sh(`touch ${DATA}/other`);
+    await expect(checkMove()).rejects.toThrow("data that davit does not manage");
+    await checkMove(true);
+  });
+
+  test.each([from, to])("if a container that davit does not manage uses the volume (%#)", async (host) => {
+    host.users = [{ ...CONTAINER, labels: { "davit.task": "t" } }];
+    await checkMove();
+    host.users = [CONTAINER];
+    await expect(checkMove()).rejects.toThrow("davit does not manage that container");
+  });
+});
+
+test("a copy stops before it fills the disk if the data grows after the check", async () => {
+  mountDisk(to, "size=4m");
+  from.beforeOperation = (name) => void (name === "sendFiles" && write("head -c 8000000 /dev/urandom > small"));
+  await expect(copy()).rejects.toMatchObject({ code: "conflict", kind: "no_space" });
+});
+
+describe("an export", () => {
+  test("and an import keep holes, attributes, and ACLs by number", async () => {
+    fill();
+    write("truncate -s 50M sparse");
+    const archive = Buffer.concat(await Array.fromAsync(volumes.read(from.node, VOLUME)));
+    expect([archive.length < 1_000_000, archive.includes("user:33:r--")]).toEqual([true, true]);
+    await volumes.receive(to.node, VOLUME, validateTarStream("import", chunksOf(archive)), false);
+    expect([contentsOf(to, INCOMING), to.sh(`stat -c %b ${INCOMING}/sparse`)]).toEqual([contentsOf(from, DATA), "0"]);
+  });
+
+  test("fails if a file cannot be read, and both tar and an import reject the partial archive", async () => {
+    write("head -c 100000 /dev/urandom > 0; cp 0 z");
+    // tar would skip the default file, because it looks like one hole. Nobody can open this one for reading.
+    failReads("/proc/sys/vm/drop_caches");
+    const chunks: Uint8Array[] = [];
+    const read = async (): Promise<void> => {
+      for await (const chunk of volumes.read(from.node, VOLUME)) chunks.push(chunk);
+    };
+    await expect(read()).rejects.toThrow("a/large: Cannot open");
+    const archive = Buffer.concat(chunks);
+    expect(spawnSync("tar", ["-t"], { input: archive }).status).toBe(2);
+    await expect(Array.fromAsync(validateTarStream("import", chunksOf(archive)))).rejects.toThrow("cut off");
+  });
+});
+
+test.each([
+  ["tar: ./a: Warning: Read error at byte 0, while reading 10240 bytes: Input/output error", false],
+  ["find: './a': Input/output error", false],
+  ['rsync: [sender] read errors mapping "/data/a": Input/output error (5)', false],
+  ['rsync: [sender] read errors mapping "/data/a": No data available (61)', true],
+  ["tar: ./a: file changed as we read it", true],
+])("the message %s is harmless while services run: %s", (line, expected) => {
+  expect([isHarmless(line, false), isHarmless(line, true)]).toEqual([expected, false]);
+});
+
+describe("an import", () => {
+  test.each([
+    ["file", "2750"],
+    [".", "711"],
+  ])(
+    "of an archive of %s counts the files that it replaces, and gives the top folder the mode %s",
+    async (path, mode) => {
+      write("chmod 2750 .");
+      const archive = chunksOf(tarOf("chmod 711 .; touch file", path));
+      expect(await volumes.receive(from.node, VOLUME, archive, false)).toMatchObject({ replacedFiles: 2 });
+      expect(from.sh(`stat -c %a ${INCOMING}; ls ${INCOMING}`)).toBe(`${mode}\nfile`);
+    },
+  );
+
+  test("without space for both changes nothing, unless the user allows deleting the unused previous data", async () => {
+    mountDisk(to, "size=60m");
+    to.sh(`mkdir -p ${DATA}; head -c 50M /dev/zero > ${DATA}/old; head -c 12M /dev/zero > new; tar -cf new.tar new`);
+    const receive = (mayDelete: boolean): Promise<unknown> =>
+      volumes.receive(to.node, VOLUME, chunksOf(readFileSync(`${to.root}/new.tar`)), mayDelete);
+    await expect(receive(false)).rejects.toMatchObject({
+      kind: "no_space",
+      hint: expect.stringContaining("--delete-previous"),
+    });
+    to.users = [CONTAINER];
+    await expect(receive(true)).rejects.toThrow("container db uses it");
+    expect(to.sh(`ls volumes; ls ${DATA}`)).toBe("data\nold");
+    to.users = [];
+    expect(await receive(true)).toEqual({ replacedFiles: 1, isPreviousDataDeleted: true });
+    expect(to.sh(`ls ${DATA}; ls ${INCOMING}`)).toBe("new");
+  });
+});

@@ -1,0 +1,140 @@
+// Exports a volume as a tar archive, and unpacks an imported archive into a staging volume.
+
+import { chmod, chown, stat } from "node:fs/promises";
+import { DavitError } from "../../../../src/core/model/errors.ts";
+import type { OperationContext, VolumeOperation } from "../operation.ts";
+import { mustRunProgram, programError, runProgram } from "../program.ts";
+import { createStaging, discardStaging } from "../staging.ts";
+import { isDiskFull, isHarmless } from "./file-errors.ts";
+import { activeUsersOf, dataPathOf, isSpaceUsedUp, noSpaceError } from "./volume-access.ts";
+
+/** The extended attributes that programs set. Those of the host's security policies are not copied. */
+export const COPIED_XATTRS = ["user.*", "trusted.*", "security.capability", "security.NTACL"];
+const ATTRIBUTE_OPTIONS = [
+  "--numeric-owner",
+  "--acls",
+  "--xattrs",
+  ...COPIED_XATTRS.map((name) => `--xattrs-include=${name}`),
+];
+/** The free space is checked after this much of an archive. It is far less than the reserve of any real disk. */
+const SPACE_CHECK_INTERVAL_BYTES = 1024 * 1024;
+
+/**
+ * Runs a program with empty user and group databases. Otherwise tar writes user names into ACLs despite --numeric-owner,
+ * and other hosts map these names to other IDs.
+ */
+const WITHOUT_USER_NAMES = [
+  "unshare",
+  "--mount",
+  "sh",
+  "-c",
+  'mount -n --bind /dev/null /etc/passwd && mount -n --bind /dev/null /etc/group && exec "$@"',
+  "davit-export",
+];
+
+/** A file that changes meanwhile is archived as it was when it was read. */
+export const exportArchive: VolumeOperation<"exportArchive"> = async (context, { volume }) => {
+  const { output, signal } = context;
+  const path = await dataPathOf(context, volume);
+  const canHideNames = (await runProgram([...WITHOUT_USER_NAMES, "true"], { signal })).exitCode === 0;
+  const tar = [
+    ..."tar --create --sparse --ignore-failed-read --warning=no-file-ignored".split(" "),
+    ...ATTRIBUTE_OPTIONS,
+    "--pax-option=delete=atime,delete=ctime,delete=mtime",
+    `--directory=${path}`,
+    ".",
+  ];
+  const argv = canHideNames ? [...WITHOUT_USER_NAMES, ...tar] : tar;
+  const { exitCode, errors } = await runProgram(argv, {
+    output,
+    signal,
+    ignoreError: (line) => isHarmless(line, false),
+  });
+  // tar pads an unreadable file with zeros, calls that a warning, and exits with 0.
+  if (errors.length === 0 && exitCode <= 1) return null;
+  throw programError("cannot read the data", { exitCode, errors: errors.map((line) => line.replace(" Warning:", "")) });
+};
+
+/** The top folder gets the owner and mode of the existing volume, unless the archive has an entry for it. */
+export const importArchive: VolumeOperation<"importArchive"> = async (context, request) => {
+  const { volume, staging, mayDeletePrevious } = request;
+  if (mayDeletePrevious) await checkUnused(context, volume);
+  const previousPath = (await context.volumes.inspect(volume))?.path;
+  const previous = previousPath === undefined ? undefined : await stat(previousPath).catch(() => undefined);
+  const replacedFiles = previousPath === undefined ? 0 : await countFiles(previousPath, context.signal);
+  let isPreviousDataDeleted = false;
+  const makeSpace = async (): Promise<void> => {
+    if (isPreviousDataDeleted || replacedFiles === 0) throw noSpaceError("the archive does not fit");
+    if (!mayDeletePrevious) throw noSpaceForBothError();
+    await checkUnused(context, volume);
+    isPreviousDataDeleted = true;
+    await mustRunProgram("cannot delete the previous data", [
+      "find",
+      await dataPathOf(context, volume),
+      "-mindepth",
+      "1",
+      "-delete",
+    ]);
+  };
+  try {
+    const path = await createStaging(context, staging);
+    if (previous !== undefined) {
+      await chown(path, previous.uid, previous.gid);
+      await chmod(path, previous.mode);
+    }
+    await unpack(context, path, makeSpace);
+    return { replacedFiles, isPreviousDataDeleted };
+  } catch (error) {
+    await discardStaging(context, staging);
+    if (!isPreviousDataDeleted || !(error instanceof DavitError)) throw error;
+    throw new DavitError(error.code, `${error.message}. The previous data was deleted to make space`, error);
+  }
+};
+
+async function unpack(
+  { input, signal }: OperationContext,
+  path: string,
+  makeSpace: () => Promise<void>,
+): Promise<void> {
+  async function* checkedInput(): AsyncGenerator<Uint8Array> {
+    let uncheckedBytes = 0;
+    for await (const bytes of input) {
+      uncheckedBytes += bytes.length;
+      if (uncheckedBytes >= SPACE_CHECK_INTERVAL_BYTES) {
+        uncheckedBytes = 0;
+        if (await isSpaceUsedUp(path)) await makeSpace();
+      }
+      yield bytes;
+    }
+  }
+  const tar = ["tar", "--extract", "--preserve-permissions", ...ATTRIBUTE_OPTIONS, `--directory=${path}`];
+  const result = await runProgram(tar, { input: checkedInput(), signal });
+  if (result.errors.some(isDiskFull)) throw noSpaceError("the disk is full");
+  if (result.exitCode !== 0) throw programError("cannot unpack the archive", result);
+  await mustRunProgram("cannot sync the disk", ["sync", "--file-system", path], { signal });
+}
+
+function noSpaceForBothError(): DavitError {
+  return noSpaceError(
+    "the archive does not fit beside the volume's data, so nothing was changed",
+    "free space on the node; davit volume prune deletes old copies. Or scale the volume's services to 0 and add --delete-previous (API: deletePrevious=1), which deletes the present data for good",
+  );
+}
+
+async function checkUnused(context: OperationContext, volume: string): Promise<void> {
+  const names = (await activeUsersOf(context, volume)).map(({ name }) => name);
+  if (names.length > 0)
+    throw new DavitError("conflict", `cannot delete the previous data: container ${names.join(", ")} uses it`, {
+      hint: "scale the volume's services to 0 first: davit service scale SERVICE=0",
+    });
+}
+
+/** The result only informs the user, so files that cannot be listed are left out. */
+async function countFiles(path: string, signal: AbortSignal): Promise<number> {
+  let count = 0;
+  await runProgram(["find", path, "!", "-type", "d", "-printf", "."], {
+    signal,
+    output: ({ length }) => void (count += length),
+  });
+  return count;
+}

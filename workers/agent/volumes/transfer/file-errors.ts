@@ -1,0 +1,38 @@
+// Tells harmless messages of find, tar and rsync from failures. Their exit codes do not distinguish a read error from a
+// file that a running service has deleted. Pure.
+
+const XATTRS_UNSUPPORTED = /xattr(at)?: Operation not supported$/;
+
+/** The ends of the messages about a file that was deleted, replaced or changed while it was read. */
+const FILE_CHANGED = new RegExp(
+  `(${[
+    "No such file or directory",
+    "Not a directory",
+    "Is a directory",
+    "Too many levels of symbolic links",
+    "Cannot readlink: Invalid argument",
+    "readlink.* failed: Invalid argument",
+    // An extended attribute was removed. rsync also reports a file that has shrunk in this way.
+    "No data available",
+    "File removed before we read it",
+    "file changed as we read it",
+    "File shrank by \\d+ bytes?; padding with zeros",
+    "^(file|directory) has vanished: .*",
+    "failed verification -- update discarded.*",
+  ].join("|")})( \\(\\d+\\))?$`,
+);
+
+/** With `isFinal`, nothing may write to the volume, so a file that has changed is a failure too. */
+export function isHarmless(line: string, isFinal: boolean): boolean {
+  return XATTRS_UNSUPPORTED.test(line) || (!isFinal && FILE_CHANGED.test(line));
+}
+
+/** Whether the line is the summary with which rsync ends after it has skipped some files. */
+export function isRsyncSummary(line: string): boolean {
+  return /^rsync (error|warning): some files.* \(code 2[34]\)/.test(line);
+}
+
+/** Whether a message says that the disk is full. tar reports that only as a short write. */
+export function isDiskFull(line: string): boolean {
+  return /No space left on device|Disk quota exceeded|Wrote only \d+ of \d+ bytes/.test(line);
+}

@@ -1,0 +1,80 @@
+// Lists the files of a volume. The lists are files on disk that find and sort write, so the agent's memory use does not
+// depend on the number of files.
+
+import { createHash } from "node:crypto";
+import { mkdir, rm } from "node:fs/promises";
+import { mustRunProgram, programError, runProgram } from "../program.ts";
+import { isHarmless } from "./file-errors.ts";
+
+/**
+ * The format of a listing's records. The inode number and ctime show every change of a file, also one that keeps its size
+ * and mtime, and also another file that has come to this path because a folder was renamed.
+ */
+const RECORD_FORMAT = String.raw`%i %C@ %y %n %b %s %p\0`;
+
+/** A record of a listing. Paths are decoded as latin1, which preserves names that are not valid UTF-8. */
+export type FileRecord = {
+  readonly inode: string;
+  readonly isRegular: boolean;
+  readonly links: number;
+  readonly allocatedBytes: number;
+  readonly sizeBytes: number;
+  readonly path: string;
+};
+
+export function parseRecord(text: string): FileRecord {
+  const [, inode = "", type, links, blocks, size, path = ""] =
+    /^(\d+) \S+ (\S) (\d+) (\d+) (\d+) (.*)$/s.exec(text) ?? [];
+  const allocatedBytes = Number(blocks) * 512;
+  return { inode, isRegular: type === "f", links: Number(links), allocatedBytes, sizeBytes: Number(size), path };
+}
+
+/** Returns a function that takes the chunks of a stream, and calls `onRecords` with the NUL-terminated records in each. */
+export function recordSplitter(onRecords: (records: string[]) => Promise<void>): (bytes: Uint8Array) => Promise<void> {
+  let partial = "";
+  return (bytes) => {
+    const records = (partial + Buffer.from(bytes).toString("latin1")).split("\0");
+    partial = records.pop() ?? "";
+    return onRecords(records);
+  };
+}
+
+export type ListOptions = {
+  /** A folder for temporary files. */
+  readonly workDir: string;
+  readonly isFinal: boolean;
+  readonly signal: AbortSignal;
+  /** The files to write: the sorted listing, and the paths of everything below the top folder but regular files. */
+  readonly outputs?: { readonly listing: string; readonly nonRegular: string };
+};
+
+/**
+ * Returns a hash of the files' names, types, modes and owners, and of the sizes and times of regular files. Times are cut
+ * to seconds, because not every file system stores fractions. Sockets are skipped: they belong to running programs.
+ */
+export async function listFiles(path: string, { workDir, isFinal, signal, outputs }: ListOptions): Promise<string> {
+  await mkdir(workDir, { recursive: true, mode: 0o700 });
+  const attributes = `${workDir}/attributes`;
+  const actions = [
+    ["-type", "f", "-fprintf", attributes, String.raw`f %m %U %G %s %Ts %p\0`],
+    ["!", "-type", "f", "-fprintf", attributes, String.raw`%y %m %U %G %p\0`],
+    ...(outputs === undefined
+      ? []
+      : [
+          ["-fprintf", outputs.listing, RECORD_FORMAT],
+          ["!", "-type", "f", "!", "-path", ".", "-fprint0", outputs.nonRegular],
+        ]),
+  ];
+  const expression = ["!", "-type", "s", "(", ...actions.flatMap((action) => [",", ...action]).slice(1), ")"];
+  const action = "cannot list the volume's files";
+  const options = { cwd: path, signal, ignoreError: (line: string) => isHarmless(line, isFinal) };
+  const result = await runProgram(["find", ".", ...expression], options);
+  if (result.errors.length > 0 || result.exitCode > 1) throw programError(action, result);
+  const sort = ["sort", "--zero-terminated", "--buffer-size=32M", `--temporary-directory=${workDir}`];
+  if (outputs !== undefined)
+    await mustRunProgram(action, [...sort, "-o", outputs.listing, outputs.listing], { signal });
+  const hash = createHash("sha256");
+  await mustRunProgram(action, [...sort, attributes], { signal, output: (bytes) => void hash.update(bytes) });
+  await rm(attributes);
+  return hash.digest("hex");
+}

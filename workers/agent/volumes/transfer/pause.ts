@@ -1,0 +1,44 @@
+// Pauses the containers of volumes for the last pass of a replica sync, so that the replica shows one moment.
+
+import { randomUUID } from "node:crypto";
+import { DavitError } from "../../../../src/core/model/errors.ts";
+import type { VolumeUser } from "../../../../src/ports/engine-volumes.ts";
+import type { OperationContext, VolumeOperation } from "../operation.ts";
+import { mustRunProgram, runProgram } from "../program.ts";
+
+/** A systemd timer resumes the containers after the limit, even if the coordinator or the agent fails. */
+export const pauseUsers: VolumeOperation<"pauseUsers"> = async (context, { volumes, limitMs }) => {
+  const containerIds = [...new Set((await runningUsersOf(context, volumes)).map(({ id }) => id))];
+  const timer = `davit-unpause-${randomUUID()}`;
+  if (containerIds.length === 0) return { containerIds, timer };
+  const action = "cannot pause the volume's containers";
+  const schedule = [`--unit=${timer}`, `--on-active=${limitMs}ms`, "--timer-property=AccuracySec=100ms"];
+  await mustRunProgram(action, [
+    "systemd-run",
+    "--quiet",
+    "--collect",
+    ...schedule,
+    "docker",
+    "unpause",
+    ...containerIds,
+  ]);
+  await mustRunProgram(action, ["docker", "pause", ...containerIds]).catch(async (error: unknown) => {
+    await runProgram(["docker", "unpause", ...containerIds]);
+    throw error;
+  });
+  return { containerIds, timer };
+};
+
+export const resumeUsers: VolumeOperation<"resumeUsers"> = async (context, { volumes, containerIds, timer }) => {
+  const running = await runningUsersOf(context, volumes);
+  if (containerIds.length > 0 && (await runProgram(["docker", "unpause", ...containerIds])).exitCode === 0)
+    await runProgram(["systemctl", "stop", `${timer}.timer`]);
+  if (running.length > 0)
+    throw new DavitError("unavailable", "the volume's containers were running again before all changes were copied");
+  return null;
+};
+
+async function runningUsersOf({ volumes }: OperationContext, names: readonly string[]): Promise<readonly VolumeUser[]> {
+  const users = await Promise.all(names.map((name) => volumes.users(name)));
+  return users.flat().filter(({ state }) => state === "running");
+}

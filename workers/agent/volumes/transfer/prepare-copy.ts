@@ -1,0 +1,76 @@
+// Describes and creates the staging volume of a copy on the target node. The staging volume of a replica starts as hard
+// links to the complete replica. rsync replaces changed files by renaming, so the complete replica never changes.
+
+import { readFile, rm, stat, writeFile } from "node:fs/promises";
+import { dirname } from "node:path";
+import type { VolumeRequest } from "../../../../src/core/protocol/volume-operations.ts";
+import type { OperationContext, VolumeOperation } from "../operation.ts";
+import { mustRunProgram } from "../program.ts";
+import { createStaging, discardStaging } from "../staging.ts";
+import { listFiles } from "./listing.ts";
+import { checkSpace } from "./volume-access.ts";
+
+/**
+ * A file beside the staged data, with its folder IDs. It is written last, so a staging volume without it is incomplete
+ * or comes from another kind of operation.
+ */
+const FOLDER_IDS_FILE = "davit-folder-ids";
+
+type Folder = { readonly path: string; readonly folderIds: readonly string[] };
+type Target = VolumeRequest<"describeCopy">;
+
+export const describeCopy: VolumeOperation<"describeCopy"> = async (context, request) => {
+  const folder = (await findStaging(context, request)) ?? (await findReplica(context, request));
+  if (folder === undefined) return { folderIds: [] };
+  const workDir = `${context.stateDir}/listings/${request.staging}`;
+  try {
+    const digest = await listFiles(folder.path, { workDir, isFinal: true, signal: context.signal });
+    return { folderIds: folder.folderIds, digest };
+  } finally {
+    await rm(workDir, { recursive: true, force: true });
+  }
+};
+
+export const prepareCopy: VolumeOperation<"prepareCopy"> = async (context, request) => {
+  const existing = await findStaging(context, request);
+  const path = existing?.path ?? (await createStaging(context, request.staging));
+  const folderId = await folderIdOf(path);
+  try {
+    await checkSpace(path, request.needed);
+    if (existing !== undefined) return { folderId };
+    const replica = await findReplica(context, request);
+    if (replica !== undefined) await linkFiles(replica.path, path, context.signal);
+    await writeFile(`${dirname(path)}/${FOLDER_IDS_FILE}`, [folderId, ...(replica?.folderIds ?? [])].join(" "));
+    return { folderId };
+  } catch (error) {
+    if (existing === undefined) await discardStaging(context, request.staging);
+    throw error;
+  }
+};
+
+/** Only regular files stay linked. rsync would change the owner or time of a symbolic link or device in place. */
+async function linkFiles(from: string, to: string, signal: AbortSignal): Promise<void> {
+  const action = "cannot prepare the next copy";
+  await mustRunProgram(action, ["cp", "--archive", "--link", `${from}/.`, `${to}/`], { signal });
+  await mustRunProgram(action, ["find", to, "!", "-type", "f", "!", "-type", "d", "-delete"], { signal });
+  await mustRunProgram(action, ["sync", "--file-system", to], { signal });
+}
+
+async function findStaging({ volumes }: OperationContext, { staging }: Target): Promise<Folder | undefined> {
+  const path = (await volumes.inspect(staging))?.path;
+  if (path === undefined) return undefined;
+  const folderIds = (await readFile(`${dirname(path)}/${FOLDER_IDS_FILE}`, "utf8").catch(() => "")).split(" ");
+  return folderIds[0] === (await folderIdOf(path).catch(() => undefined)) ? { path, folderIds } : undefined;
+}
+
+async function findReplica({ volumes }: OperationContext, { volume, isReplica }: Target): Promise<Folder | undefined> {
+  const path = isReplica ? (await volumes.inspect(volume))?.path : undefined;
+  const folderId = path === undefined ? undefined : await folderIdOf(path).catch(() => undefined);
+  return path === undefined || folderId === undefined ? undefined : { path, folderIds: [folderId] };
+}
+
+/** The ID survives the rename that activates a staging volume. The creation time tells reused inode numbers apart. */
+async function folderIdOf(path: string): Promise<string> {
+  const { ino, birthtimeNs } = await stat(path, { bigint: true });
+  return `${ino}-${birthtimeNs}`;
+}

@@ -1,0 +1,103 @@
+// Runs rsync on the source and target nodes of a copy. The target runs it as a daemon on the pipe between them, confined
+// to the staging volume.
+
+import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
+import type { SendStep } from "../../../../src/core/protocol/volume-transfer-calls.ts";
+import type { Timer } from "../../../../src/ports/clock.ts";
+import type { OperationContext, VolumeOperation } from "../operation.ts";
+import { servePeer, withPeerCommand } from "../peer-pipe.ts";
+import { mustRunProgram, programError, runProgram } from "../program.ts";
+import { COPIED_XATTRS } from "./archives.ts";
+import { isDiskFull, isHarmless, isRsyncSummary } from "./file-errors.ts";
+import { listingsDirOf, sendListOf } from "./scan-changes.ts";
+import { dataPathOf, isSpaceUsedUp, noSpaceError } from "./volume-access.ts";
+
+const MODULE = "staging";
+const SPACE_CHECK_INTERVAL_MS = 100;
+/** The exit codes after rsync has skipped some files. Its messages tell whether that is a failure. */
+const PARTIAL_EXIT_CODES: ReadonlySet<number> = new Set([23, 24]);
+
+const ATTRIBUTE_OPTIONS = [
+  ..."--perms --times --owner --group --numeric-ids --acls --xattrs".split(" "),
+  ...COPIED_XATTRS.map((pattern) => `--filter=+x ${pattern}`),
+  "--filter=-x *",
+];
+
+function stepOptions(step: SendStep, sendList: string): readonly string[] {
+  if (step.kind === "delete")
+    return "--recursive --links --devices --specials --delete --existing --ignore-existing --ignore-errors".split(" ");
+  return [
+    // With --ignore-times, rsync rewrites each listed file, even if only its mode or owner differs.
+    ..."--from0 --ignore-times --force --links --hard-links --devices --specials".split(" "),
+    `--files-from=${sendList}`,
+    // Both options cost time. Without compression, holes would cross the network as zeros.
+    ...(step.holeBytes > 0 ? ["--sparse"] : []),
+    ...(step.holeBytes > step.space.bytes ? ["--compress"] : []),
+  ];
+}
+
+export const sendFiles: VolumeOperation<"sendFiles"> = async (context, request) => {
+  const { volume, step, peer, isFinal } = request;
+  const path = await dataPathOf(context, volume);
+  const options = [...ATTRIBUTE_OPTIONS, ...stepOptions(step, sendListOf(await listingsDirOf(context, request)))];
+  await withPeerCommand(context, peer, async (command) => {
+    const argv = ["rsync", ...options, `--rsh=${command}`, `${path}/`, `peer::${MODULE}/`];
+    const ignoreError = (line: string): boolean => isHarmless(line, isFinal) || isRsyncSummary(line);
+    const result = await runProgram(argv, { signal: context.signal, ignoreError });
+    if (result.exitCode === 0 || (PARTIAL_EXIT_CODES.has(result.exitCode) && !isFinal && result.errors.length === 0))
+      return;
+    if (result.errors.some(isDiskFull)) throw noSpaceError("the disk of the target node is full");
+    throw programError(`cannot copy volume ${volume}`, result);
+  });
+  return null;
+};
+
+export const receiveFiles: VolumeOperation<"receiveFiles"> = async (context, { volume, staging, peer }) => {
+  const path = await dataPathOf(context, staging);
+  const config = `${context.runtimeDir}/${staging}.rsyncd.conf`;
+  const log = `${context.runtimeDir}/${staging}.rsyncd.log`;
+  await mkdir(context.runtimeDir, { recursive: true });
+  await writeFile(config, daemonConfig(path, log));
+  try {
+    const argv = ["rsync", "--server", "--daemon", `--config=${config}`, "."];
+    const result = await whileSpaceLasts(context, path, (signal) => servePeer({ ...context, signal }, peer, argv));
+    // The sender receives all messages about single files, and judges them.
+    if (result.exitCode !== 0 && !PARTIAL_EXIT_CODES.has(result.exitCode)) {
+      const errors = [...result.errors, ...(await readFile(log, "utf8").catch(() => "")).split("\n").slice(-6, -1)];
+      if (errors.some(isDiskFull)) throw noSpaceError("the disk is full");
+      throw programError(`cannot receive volume ${volume}`, { ...result, errors });
+    }
+  } finally {
+    for (const file of [config, log]) await rm(file, { force: true });
+  }
+  await mustRunProgram("cannot sync the disk", ["sync", "--file-system", path], { signal: context.signal });
+  return null;
+};
+
+/** Only root may call chroot. Without it, the daemon would also rewrite the targets of absolute symbolic links. */
+function daemonConfig(path: string, log: string): string {
+  const privileges = process.getuid?.() === 0 ? ["use chroot = yes", "uid = 0", "gid = 0"] : ["use chroot = no"];
+  const module = [`path = ${path}`, "read only = no", "write only = yes", "numeric ids = yes", "munge symlinks = no"];
+  return [`log file = ${log}`, "reverse lookup = no", `[${MODULE}]`, ...module, ...privileges, ""].join("\n");
+}
+
+/** Aborts `run` before the disk is full. The data can grow after its size was checked, and so can other data. */
+async function whileSpaceLasts<Result>(
+  { clock, signal }: OperationContext,
+  path: string,
+  run: (signal: AbortSignal) => Promise<Result>,
+): Promise<Result> {
+  const abort = new AbortController();
+  let timer: Timer | undefined;
+  const check = async (): Promise<void> => {
+    if (await isSpaceUsedUp(path).catch(() => false)) abort.abort(noSpaceError("the copy would have filled the disk"));
+    if (!abort.signal.aborted) timer = clock.after(SPACE_CHECK_INTERVAL_MS, () => void check());
+  };
+  void check();
+  try {
+    return await run(AbortSignal.any([signal, abort.signal]));
+  } finally {
+    abort.abort();
+    timer?.cancel();
+  }
+}

@@ -1,0 +1,46 @@
+// Looks up a volume's data folder and its running containers, and checks the free space for a copy.
+
+import { DavitError } from "../../../../src/core/model/errors.ts";
+import type { Space } from "../../../../src/core/protocol/volume-transfer-calls.ts";
+import type { VolumeUser } from "../../../../src/ports/engine-volumes.ts";
+import { formatBytes } from "../../plan/reasons.ts";
+import type { VolumeHost } from "../operation.ts";
+import { availableSpace } from "../space.ts";
+
+const FREE_SPACE_HINT = "free space on that node, or use another one. davit volume prune deletes old copies";
+
+/** Rejects with `conflict` if the volume does not exist, or if its data is not in Docker's own folder. */
+export async function dataPathOf({ volumes }: VolumeHost, name: string): Promise<string> {
+  const volume = await volumes.inspect(name);
+  if (volume === undefined)
+    throw new DavitError("conflict", `volume ${name} does not exist on this node`, { hint: "see davit volume ls" });
+  if (volume.driver === "local" && volume.options["device"] === undefined) return volume.path;
+  throw new DavitError("conflict", `volume ${name} has a driver or a device on this node, so davit cannot copy it`, {
+    hint: "copy the data yourself",
+  });
+}
+
+/** Returns the containers that can write to the volume, now or when they are resumed. */
+export async function activeUsersOf({ volumes }: VolumeHost, name: string): Promise<readonly VolumeUser[]> {
+  return (await volumes.users(name)).filter(({ state }) => ["running", "paused", "restarting"].includes(state));
+}
+
+export function noSpaceError(reason: string, hint = FREE_SPACE_HINT): DavitError {
+  return new DavitError("conflict", `not enough disk space: ${reason}`, { kind: "no_space", hint });
+}
+
+/** Rejects with `conflict` unless the file system of `path` has the space. */
+export async function checkSpace(path: string, needed: Space): Promise<void> {
+  const available = await availableSpace(path);
+  if (needed.bytes > available.bytes)
+    throw noSpaceError(
+      `the data needs ${formatBytes(needed.bytes)}, and ${formatBytes(available.bytes)} are available`,
+    );
+  if (needed.inodes > available.inodes)
+    throw noSpaceError(`the data needs ${needed.inodes} inodes, and ${available.inodes} are available`);
+}
+
+export async function isSpaceUsedUp(path: string): Promise<boolean> {
+  const { bytes, inodes } = await availableSpace(path);
+  return bytes === 0 || inodes === 0;
+}
