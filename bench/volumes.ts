@@ -6,6 +6,7 @@ import type { Cluster } from "../test/lab/cluster.ts";
 import type { Lab } from "../test/lab/lab.ts";
 import { LabStack } from "../test/lab/stack.ts";
 import { median, type Row } from "./statistics.ts";
+import { measureInterruption, measureRenewal, sentMb } from "./volume-copies.ts";
 
 const LARGE_MB = 968;
 const SMALL_FILES = 2_000;
@@ -39,7 +40,7 @@ export async function measureVolumes(cluster: Cluster, runs: number): Promise<re
   await lab.on((await hostsOf(cluster)).from, FILL_SCRIPT);
   const all: Run[] = [];
   for (let run = 0; run < runs; run++) all.push(await measureOnce(cluster, run));
-  return rowsOf(all);
+  return [...rowsOf(all), await measureInterruption(cluster, runs), await measureRenewal(cluster)];
 }
 
 async function hostsOf({ coordinator, nodes }: Cluster): Promise<Hosts> {
@@ -57,9 +58,9 @@ async function measureOnce(cluster: Cluster, run: number): Promise<Run> {
   await clear(from);
   const backupMs = await measureMs(() => volume("backup", VOLUME, "--to", `${to}:${SCRATCH_DIR}/${run}`));
   await lab.on(from, `dd if=/dev/urandom of=${DATA}/largeac bs=1MB count=${CHANGED_MB} seek=37 conv=notrunc`);
-  const sentBefore = await sentMb(lab, from);
+  const sentBefore = await sentMb(cluster, from);
   await volume("backup", VOLUME);
-  const secondMb = (await sentMb(lab, from)) - sentBefore;
+  const secondMb = (await sentMb(cluster, from)) - sentBefore;
   await clear(to);
   const byHandMs = await measureMs(() => copyWithTar(lab, { from, to }));
   await clear(to);
@@ -72,10 +73,6 @@ async function measureMs(work: () => Promise<unknown>): Promise<number> {
   const startedMs = performance.now();
   await work();
   return performance.now() - startedMs;
-}
-
-async function sentMb(lab: Lab, node: string): Promise<number> {
-  return Number(await lab.on(node, "cat /sys/class/net/host0/statistics/tx_bytes")) / 1e6;
 }
 
 function copyWithTar(lab: Lab, { from, to }: Hosts): Promise<string> {
