@@ -11,7 +11,7 @@ import { evaluatePeer, type PeerMeasurement } from "../core/mesh/evaluate-peer.t
 import { DavitError } from "../core/model/errors.ts";
 import { invariant } from "../core/model/invariant.ts";
 import type { RemovedNode } from "../core/model/host-leftovers.ts";
-import { describeCondition } from "../core/model/node-conditions.ts";
+import { CONDITION_NAMES, describeCondition } from "../core/model/node-conditions.ts";
 import type { JoiningHostView, JoinProgress, NodeView, PeerCheckView, RemovedNodeView } from "../contract/nodes.ts";
 import type { Node, SshAddress, Task } from "../core/model/records.ts";
 import type { ResourceAmounts } from "../core/model/service-spec.ts";
@@ -217,7 +217,8 @@ function tasksByNode(world: World, nodes: readonly Node[]): ReadonlyMap<string |
 function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonly Task[]): NodeView {
   const status = world.state.nodeStatus.get(node.id);
   const mesh = meshNodeOf(world.state, node);
-  const engineFailure = world.presence.get(node.id) === "ready" ? status?.conditions?.engine : undefined;
+  const conditions = conditionViews(world, node);
+  const engineFailure = conditions.find(({ name }) => name === "engine");
   const engineError = engineFailure === undefined ? undefined : describeCondition("engine", engineFailure);
   const routesStale = contact.routesBehindMs > DEREGISTRATION_TIMEOUT_MS;
   const reservations = tasks
@@ -235,9 +236,11 @@ function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonl
     availability: node.availability,
     ...optionalField("drainUntil", node.drainUntilMs === undefined ? undefined : iso(node.drainUntilMs)),
     presence: presenceOf(world, node),
-    message: [engineError ?? "", statusMessage(contact, status?.networkTrouble, world.leaving?.has(node.id) === true)]
-      .filter((text) => text !== "")
-      .join("; "),
+    message: withConditions(
+      conditions,
+      statusMessage(contact, status?.networkTrouble, world.leaving?.has(node.id) === true),
+    ),
+    ...optionalField("conditions", conditions.length === 0 ? undefined : conditions),
     ...optionalField("engineTrouble", engineError),
     ...(contact.needsUpgrade ? { needsUpgrade: true as const } : {}),
     ...optionalField("refusal", contact.refusal),
@@ -263,6 +266,23 @@ function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonl
     tasks: tasks.length,
     joinedAt: iso(node.joinedAtMs),
   };
+}
+
+type ConditionViews = NonNullable<NodeView["conditions"]>;
+
+/** The conditions of a disconnected node are left out, because they may be stale. */
+function conditionViews({ state, presence }: World, { id }: Node): ConditionViews {
+  if (presence.get(id) !== "ready") return [];
+  return CONDITION_NAMES.flatMap((name) => {
+    const { reason, sinceMs } = state.nodeStatus.get(id)?.conditions?.[name] ?? {};
+    if (reason === undefined) return [];
+    return [{ name, reason, ...optionalField("since", sinceMs === undefined ? undefined : iso(sinceMs)) }];
+  });
+}
+
+function withConditions(conditions: ConditionViews, message: string): string {
+  const descriptions = conditions.map((condition) => describeCondition(condition.name, condition));
+  return [...descriptions, message].filter((text) => text !== "").join("; ");
 }
 
 /** Adds the generic resources that a user configured. They take precedence over those that the agent detected. */

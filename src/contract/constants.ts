@@ -1,6 +1,7 @@
 // Defines the constants and limits that the schemas share with the rest of the code. This file imports no package, so
 // the agent and the CLI can load it at run time; they import only types from the rest of the contract.
 
+export const NODE_CONDITIONS = ["engine", "disk", "memory", "mesh", "ingress"] as const;
 export const DEPENDENCY_CONDITIONS = ["service_started", "service_healthy", "service_completed_successfully"] as const;
 export const CONSTRAINT_OPERATORS = ["==", "!=", "in", "notin", "exists", "!exists", "<", "<=", ">", ">="] as const;
 export const PLACEMENT_STRATEGIES = ["spread", "binpack"] as const;

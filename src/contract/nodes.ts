@@ -2,6 +2,7 @@
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, timestamp, integer } from "./response-fields.ts";
+import { NODE_CONDITIONS } from "./constants.ts";
 import { endpoint, booleanParam } from "./endpoint.ts";
 import { patchMap, shortText } from "./fields.ts";
 import { resourceAmountsSchema, labelsSchema } from "./service-spec.ts";
@@ -35,6 +36,10 @@ const nodeSchema = z
      * disconnected.
      */
     engineTrouble: optional(text),
+    /** The node's active conditions. Absent if there are none, and while the node is disconnected. */
+    conditions: optional(
+      z.array(z.object({ name: z.enum(NODE_CONDITIONS), reason: text, since: optional(timestamp) })),
+    ),
     /**
      * Set if the node is disconnected because its agent is incompatible with this coordinator. `davit upgrade` fixes
      * that.

@@ -22,6 +22,7 @@ import { secretOf } from "./documents/secret-values.ts";
 import { configOf, AssignmentDocuments } from "./documents/assignment-documents.ts";
 import type { Trust } from "./keys/trust.ts";
 import { PreviewController } from "./scheduler/preview-controller.ts";
+import { MeshConditionController } from "./nodes/mesh-condition-controller.ts";
 import { SchedulerController } from "./scheduler/scheduler-controller.ts";
 import { FunctionRuntimeController } from "./scheduler/function-runtime-controller.ts";
 import { ScaleToZeroController } from "./scheduler/scale-to-zero-controller.ts";
@@ -128,6 +129,7 @@ export class Coordinator {
       new RebalanceController(context),
       new FunctionRuntimeController(context),
       new PreviewController(context, commandContextFactory({ ...input, hasDnsHook: false })),
+      new MeshConditionController(context),
     ];
     queue.onCommit((changes) => {
       this.#scheduler.trackChanges(changes);

@@ -45,6 +45,8 @@ export interface NetworkController {
   readonly name: string;
   /** A problem that remains after everything possible was applied. It is reported, but blocks nothing. */
   readonly error?: string | undefined;
+  /** Set if `error` is so serious that the controller does not work at all, although `apply` resolved. */
+  readonly failure?: string | undefined;
   /** Set if the controller only serves external clients. The node's tasks start without waiting for it. */
   readonly isExternalOnly?: true;
   /**

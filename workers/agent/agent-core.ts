@@ -11,6 +11,7 @@ import type { Log } from "../../src/ports/log.ts";
 import type { Verifier } from "../../src/ports/signer.ts";
 import type { AgentIdentity, AgentPorts } from "./agent-ports.ts";
 import { AppliedVersions } from "./applied-versions.ts";
+import { ConditionMonitor } from "./host/condition-monitor.ts";
 import { ConfigStore } from "./state/config-store.ts";
 import { RoutesStore } from "./state/routes-store.ts";
 import { AssignmentStore } from "./state/assignment-store.ts";
@@ -65,6 +66,7 @@ export class AgentCore implements SessionShared {
   readonly #reconciler: Reconciler;
   readonly #engineWatch: EngineWatch;
   readonly #outage: EngineOutage;
+  readonly #conditions: ConditionMonitor | undefined;
   readonly #network: NetworkStages;
   readonly #peers: Peers | undefined;
   readonly #readyTasks: ReadyTasks;
@@ -118,6 +120,7 @@ export class AgentCore implements SessionShared {
       onPlanned: (plan) => this.#onPlanned(plan),
     });
     this.#outage = this.#createOutage(ports);
+    this.#conditions = this.#createConditionMonitor(ports);
     this.#engineWatch = new EngineWatch(ports.engine, this.view, this.#engineWorker(), ports.clock, ports.log);
     this.#appliedVersions = new AppliedVersions({
       ...loaded,
@@ -173,6 +176,17 @@ export class AgentCore implements SessionShared {
     });
   }
 
+  #createConditionMonitor({ clock, readResources }: AgentPorts): ConditionMonitor | undefined {
+    if (readResources === undefined) return undefined;
+    return new ConditionMonitor({
+      clock,
+      readResources,
+      network: this.#network,
+      unreachablePeers: () => this.#peers?.unreachablePeers ?? [],
+      onChange: () => this.#reportNodeFacts(),
+    });
+  }
+
   #engineWorker(): EngineWorker {
     return {
       resume: () => {
@@ -214,7 +228,9 @@ export class AgentCore implements SessionShared {
     );
     // Apply the stored network configuration before the first request to Docker.
     this.#network.wake();
+    this.#conditions?.start();
     await this.#engineWatch.run(signal);
+    this.#conditions?.stop();
     this.#outage.stop();
     this.#network.stop();
     this.#peers?.stop();
@@ -302,7 +318,8 @@ export class AgentCore implements SessionShared {
 
   /** Returns the node's facts, with the current network error as `networkTrouble`. */
   async nodeFacts(): Promise<Welcome["node"]> {
-    const facts = { ...(await this.#ports.nodeFacts()), ...this.#outage.facts };
+    const hostFacts = await this.#ports.nodeFacts();
+    const facts = { ...hostFacts, ...(this.#conditions?.addTo(this.#outage.facts) ?? this.#outage.facts) };
     const { problem } = this.#network;
     return problem === undefined ? facts : { ...facts, networkTrouble: problem };
   }

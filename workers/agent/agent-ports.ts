@@ -9,6 +9,7 @@ import type { Log } from "../../src/ports/log.ts";
 import type { ConnectionCounter, NetworkController, ContainerNetwork } from "../../src/ports/node-network.ts";
 import type { Random } from "../../src/ports/random.ts";
 import type { Signer, Verifier } from "../../src/ports/signer.ts";
+import type { HostResources } from "./host/resource-pressure.ts";
 import type { AgentDisk } from "./state/disk.ts";
 import type { Sealer } from "./state/secret-store.ts";
 import type { ServiceActivity } from "./network/activator/service-activity.ts";
@@ -39,6 +40,8 @@ export type AgentPorts = {
   /** Checks and records the history of a task's volumes before its container starts. If absent, nothing is checked. */
   readonly admitTask?: ((volumes: readonly VolumeAssignment[]) => Promise<void>) | undefined;
   readonly nodeFacts: () => Promise<Welcome["node"]>;
+  /** Reads the free disk space and memory. If absent, the agent reports no condition except `engine`. */
+  readonly readResources?: () => HostResources;
   /** The components that apply the network configuration on this node. The WireGuard mesh comes first. */
   readonly networkControllers: readonly NetworkController[];
   /** Counts open connections in the kernel. If absent, connections are not drained. */

@@ -32,7 +32,7 @@ import { createPortOwnerLookup } from "./host/listening.ts";
 import { liveContainers } from "./host/live-containers.ts";
 import { NodeFactsReader } from "./host/node-facts.ts";
 import { applyPriorities } from "./host/priorities.ts";
-import { readBootId } from "./host/proc.ts";
+import { readBootId, readHostResources } from "./host/proc.ts";
 import { isHostStopping } from "./host/host-stopping.ts";
 import { createSdNotify, type SdNotify } from "./host/sd-notify.ts";
 import { serveBulk } from "./http/server.ts";
@@ -195,6 +195,7 @@ async function createComponents(paths: AgentPaths, config: NodeConfig, store: Vo
       portOwners: createPortOwnerLookup,
       containerNetwork: createContainerNetwork(engine, runOnHost, resolvConfDirectory(paths)),
       nodeFacts: () => facts.read(),
+      readResources: () => readHostResources([facts.engineRoot ?? paths.stateDir, paths.stateDir]),
       networkControllers: controllers,
       connections: conntrack,
       activity: createServiceActivity(conntrack, ingress, clock),

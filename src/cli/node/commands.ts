@@ -3,6 +3,7 @@
 import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "../../client/client.ts";
 import type { JoiningHostView, NodePatch, NodeView, RemovedNodeView } from "../../contract/nodes.ts";
+import { conditionLabels } from "../../core/model/node-conditions.ts";
 import type { VersionView } from "../../contract/system.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { parseMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
@@ -89,7 +90,10 @@ function nodeRow(
   return [
     node.name,
     node.address,
-    paint(node.presence === "ready" && node.engineTrouble === undefined ? "good" : "bad", stateOf(node, nowMs)),
+    paint(
+      node.presence === "ready" && (node.conditions ?? node.engineTrouble) === undefined ? "good" : "bad",
+      stateOf(node, nowMs),
+    ),
     node.availability,
     String(node.tasks),
     node.measured === undefined ? "-" : `${Math.round(node.measured.cpuFraction * 100)} %`,
@@ -132,6 +136,7 @@ function describeVersionMismatch(
  * seen.
  */
 function stateOf(node: NodeView, nowMs: number): string {
+  if (node.conditions !== undefined) return conditionLabels(node.conditions);
   if (node.engineTrouble !== undefined) return "engine down";
   return node.presence + (node.unseenSince === undefined ? "" : ` (${formatAge(node.unseenSince, nowMs)})`);
 }

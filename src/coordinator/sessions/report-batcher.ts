@@ -179,7 +179,11 @@ function applyReports(
 /**
  * Returns an event such as "node.engine_failed" when a condition appears, and "node.engine_recovered" when it clears.
  */
-function conditionEvents(state: State, stored: NodeStatus | undefined, { id, conditions }: NodeStatus): EventDraft[] {
+export function conditionEvents(
+  state: State,
+  stored: NodeStatus | undefined,
+  { id, conditions }: NodeStatus,
+): EventDraft[] {
   return CONDITION_NAMES.flatMap((name) => {
     const [before, after] = [stored?.conditions?.[name], conditions?.[name]];
     if ((before === undefined) === (after === undefined)) return [];

@@ -33,11 +33,11 @@ function engineFactsOf({ engineVersion, engineLabels, platform, kernel, resource
 
 /**
  * Merges the node's current problems (conditions). Each keeps its start time, even across agent restarts. A condition
- * that the agent has not checked yet stays as it is.
+ * that the agent has not checked yet stays as it is, and so does `mesh`, which the coordinator sets.
  */
 function mergeConditions(stored: NodeConditions, reported: Facts, nowMs: number): NodeConditions {
-  const unchecked = Object.entries(stored).filter(([name]) =>
-    reported.uncheckedConditions?.some((uncheckedName) => uncheckedName === name),
+  const unchecked = Object.entries(stored).filter(
+    ([name]) => name === "mesh" || reported.uncheckedConditions?.some((uncheckedName) => uncheckedName === name),
   );
   return mapConditions({ ...Object.fromEntries(unchecked), ...reported.conditions }, ({ reason }, name) => ({
     reason,

@@ -360,6 +360,8 @@ export type NodeStatus = {
   readonly networkTrouble?: string;
   /** The node's active problems. Absent if there are none, or if the agent is too old to report them. */
   readonly conditions?: NodeConditions;
+  /** The input for the condition `mesh`. The peers may be down. Older agents do not report this. */
+  readonly meshCheck?: { readonly hasSetupFailed: boolean; readonly unreachablePeers: readonly NodeId[] };
 };
 
 // --- volumes, networks

@@ -48,6 +48,7 @@ export function scoresOf(context: SchedulingContext): readonly Score[] {
   const servicesNeedingNodes = constrainedServices(context);
   return [
     failureScore,
+    ...conditionScores(cluster),
     ...(servicesNeedingNodes.length > 0
       ? [
           {
@@ -62,6 +63,12 @@ export function scoresOf(context: SchedulingContext): readonly Score[] {
     ...spreadScores(context),
     ...STRATEGIES[placement.strategy ?? "spread"](context),
   ];
+}
+
+/** Ranks nodes with a condition, such as a full disk, after the others. Omitted while no node has one. */
+function conditionScores(cluster: ClusterUsage): readonly Score[] {
+  const scoreOf = ({ status }: NodeUsage): number => (status?.conditions === undefined ? 0 : 1);
+  return [...cluster.nodes].some((usage) => scoreOf(usage) > 0) ? [{ name: "node conditions", scoreOf }] : [];
 }
 
 /** Returns a function that reports whether node `a` ranks before node `b` by these scores. */

@@ -14,6 +14,7 @@ import { safeReplacementDelayMs } from "../facts/tasks.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { TaskTemplate } from "../model/service-spec.ts";
 import { type ClusterView, ENGINE_RESTART_MS } from "./cluster-view.ts";
+import { reasonToRetryElsewhere } from "./create-failures.ts";
 import { resolveDuplicates, stopLostDuplicates } from "./duplicates.ts";
 import { drainUntilMs, isDrainDeadlinePassed, type MoveBudget, reasonToMove, requestedMove } from "./moves.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
@@ -311,7 +312,10 @@ function planMove(
   if (task.isCompleted) return "";
   const reason = reasonToMove(view, task);
   if (reason === undefined) {
-    moveOnRequest(builder, snapshot, slot, task, budget);
+    const earlierFailures = recentFailures(slot.ended, task.record.specVersion);
+    const failureReason = reasonToRetryElsewhere(view, snapshot, task, earlierFailures.length);
+    if (failureReason === undefined) moveOnRequest(builder, snapshot, slot, task, budget);
+    else builder.stopGracefully(task, failureReason);
     return "";
   }
   if (view.volumeLockReason(task.record) !== undefined) {

@@ -3,6 +3,7 @@
 import type { NodeView } from "../../contract/nodes.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { CoordinatorPause } from "../lease/acceptance.ts";
+import { CONDITIONS, describeCondition } from "../model/node-conditions.ts";
 import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
 export type CoordinatorFacts = {
@@ -12,6 +13,13 @@ export type CoordinatorFacts = {
 };
 
 const LOW_DISK_FRACTION = 0.05;
+
+const PROBLEM_BY_CONDITION = {
+  disk: { kind: "node_disk_low", severity: "error", summary: "has a full or nearly full disk" },
+  memory: { kind: "node_memory_low", severity: "warning", summary: "is low on memory" },
+  mesh: { kind: "node_mesh_down", severity: "error", summary: "has a mesh that does not work" },
+  ingress: { kind: "node_ingress_down", severity: "error", summary: "does not serve HTTP routes" },
+} as const;
 
 /** A node that is down gets only that problem, because its other reported data may be stale. */
 export function nodeProblems(
@@ -23,7 +31,12 @@ export function nodeProblems(
   const down = refusalProblem(node, pause) ?? pausedProblem(node, pause) ?? downProblem(node, isFailoverSuspended);
   return (
     down === undefined
-      ? [engineProblem(node) ?? degradedProblem(node), diskProblem(node), outdatedProblem(node, coordinatorVersion)]
+      ? [
+          engineProblem(node) ?? degradedProblem(node),
+          ...conditionProblems(node),
+          diskProblem(node),
+          outdatedProblem(node, coordinatorVersion),
+        ]
       : [down]
   )
     .filter((details) => details !== undefined)
@@ -104,7 +117,24 @@ function engineProblem({ engineTrouble: engineError, message }: NodeView): Probl
   };
 }
 
-function degradedProblem({ name, presence, message }: NodeView): ProblemDetails | undefined {
+function conditionProblems({ conditions = [] }: NodeView): readonly ProblemDetails[] {
+  return conditions.flatMap(({ name, reason }) => {
+    if (name === "engine") return [];
+    const { effect, remedy } = CONDITIONS[name];
+    const remedySentence = `${remedy.charAt(0).toUpperCase()}${remedy.slice(1)}.`;
+    return [{ ...PROBLEM_BY_CONDITION[name], reason: `${reason}, so ${effect}`, remedy: remedySentence }];
+  });
+}
+
+/** Reports the rest of the node's message, which starts with the conditions. Those are problems of their own. */
+function degradedProblem({
+  name,
+  presence,
+  message: fullMessage,
+  conditions = [],
+}: NodeView): ProblemDetails | undefined {
+  const conditionTexts = conditions.map((condition) => `${describeCondition(condition.name, condition)}; `);
+  const message = fullMessage.slice(conditionTexts.join("").length);
   if (presence !== "ready" || message === "") return undefined;
   return {
     kind: "node_degraded",
@@ -115,7 +145,9 @@ function degradedProblem({ name, presence, message }: NodeView): ProblemDetails 
   };
 }
 
-function diskProblem({ measured: metrics }: NodeView): ProblemDetails | undefined {
+/** Warns before a large disk gets the condition `disk`, and for agents that are too old to report it. */
+function diskProblem({ measured: metrics, conditions = [] }: NodeView): ProblemDetails | undefined {
+  if (conditions.some(({ name }) => name === "disk")) return undefined;
   if (metrics === undefined || metrics.diskFreeBytes >= metrics.diskTotalBytes * LOW_DISK_FRACTION) return undefined;
   return {
     kind: "node_disk_low",

@@ -6,6 +6,7 @@ import type { RolloutView } from "../../contract/rollouts.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
+import { conditionLabels } from "../../core/model/node-conditions.ts";
 import type { Cluster } from "./cluster.ts";
 
 export type Tone = "good" | "busy" | "warn" | "bad" | "quiet";
@@ -55,9 +56,16 @@ export function serviceStatus(cluster: Cluster, service: ServiceView): Status {
  * The presence "silent" means that the node does not respond but is not considered lost yet. `engineTrouble` is
  * Docker's error.
  */
-export function nodeStatus({ presence, availability, message, engineTrouble: engineError }: NodeView): Status {
+export function nodeStatus({
+  presence,
+  availability,
+  message,
+  conditions,
+  engineTrouble: engineError,
+}: NodeView): Status {
   if (presence === "joining") return ["busy", presence];
   if (presence !== "ready") return [presence === "silent" ? "warn" : "bad", presence];
+  if (conditions !== undefined) return ["bad", conditionLabels(conditions)];
   if (engineError !== undefined) return ["bad", "engine down"];
   if (message !== "") return ["warn", "has a problem"];
   if (availability === "active") return ["good", presence];

@@ -128,6 +128,7 @@ export class NetworkChecks extends BaseObserver {
     if (owner === host || !this.#cluster.state.node.has(owner.id)) return undefined;
     const isSilent = !owner.isUp || owner.agentLife?.isAlive !== true;
     if (isSilent) return SILENT_INTERVALS * peerIntervalMs;
+    if (host.dropsMeshInput) return undefined;
     if (!network.isOpen([owner.address, host.address, owner.address]) || !isAwake(owner)) return undefined;
     // A restarted agent reports nothing until its engine responds, so it counts as silent.
     if (owner.core?.ready === undefined) return SILENT_INTERVALS * peerIntervalMs;

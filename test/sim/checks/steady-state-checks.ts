@@ -45,6 +45,7 @@ export function unmetConditions(cluster: Cluster, givenUp: ReadonlySet<Host>): r
   return [
     ...[...state.service.values()].flatMap((service) => checkService(cluster, service, hosts)),
     ...hosts.flatMap((host) => checkOrphans(state, host, givenUp)),
+    ...hosts.flatMap((host) => checkNodeConditions(state, host)),
     ...checkDrains(state, hosts, running.clock.nowMs()),
     ...staleRuleMessages(hosts).map((sentence) => ({ invariant: "S14", sentence })),
     ...checkPlanIsEmpty(cluster),
@@ -60,6 +61,12 @@ export function unmetConditions(cluster: Cluster, givenUp: ReadonlySet<Host>): r
 function isTakenOver({ machine, nodes }: Cluster): boolean {
   const refusing = nodes.find(({ name }) => machine.refused?.startsWith(`${name} refuses this coordinator`) === true);
   return refusing?.hasLostFiles === true;
+}
+
+/** All faults are over, so every node condition must end. */
+function checkNodeConditions(state: State, { id, name }: Host): readonly UnmetCondition[] {
+  const names = Object.keys(state.nodeStatus.get(id)?.conditions ?? {});
+  return names.map((condition) => ({ invariant: "L1", sentence: `${name} still has the condition ${condition}` }));
 }
 
 function isLiveMember(state: State, host: Host): boolean {

@@ -55,6 +55,8 @@ export type EngineFaults = {
   readonly eventDelayMs: number;
   /** The fraction of container names that a foreign container already uses. */
   readonly takenNames: number;
+  /** Whether a full disk prevents new containers. */
+  readonly isDiskFull: boolean;
 };
 
 export const NO_ENGINE_FAULTS: EngineFaults = {
@@ -64,6 +66,7 @@ export const NO_ENGINE_FAULTS: EngineFaults = {
   slowness: 1,
   eventDelayMs: 0,
   takenNames: 0,
+  isDiskFull: false,
 };
 
 /** Callbacks through which the invariant checks observe the engine. */
@@ -133,6 +136,7 @@ export class MachineEngine {
   /** Creates a container. Rejects the same requests as a real engine. */
   create(request: ContainerRequest): SimContainer {
     const { image, mounts } = request.task.container;
+    if (this.trouble.isDiskFull) throw new EngineError("failed", "create container: no space left on device");
     if (this.chance.happens(this.trouble.takenNames)) this.put(request.name, {}, undefined);
     for (const container of this.containers.values())
       if (container.name === request.name)

@@ -21,6 +21,8 @@ export class MachineRules {
   table: ReadonlyMap<string, Rule> = new Map();
   /** The fraction of changes that fail. */
   trouble = 0;
+  /** Whether another program has a port of the ingress. */
+  isIngressPortTaken = false;
   onChange: () => void = () => undefined;
   readonly #scheduler: Scheduler;
   readonly #chance: SeededRandom;
@@ -30,9 +32,25 @@ export class MachineRules {
     this.#chance = chance;
   }
 
-  /** Returns the network controllers for one agent process: a mesh that always works, and the rules. */
+  /** Returns the network controllers for one agent process: a mesh that always works, the rules and the ingress. */
   partsOf(lifetime: Lifetime): readonly NetworkController[] {
-    return [{ name: "mesh", apply: async () => {}, remove: async () => {} }, this.#partOf(lifetime)];
+    return [{ name: "mesh", apply: async () => {}, remove: async () => {} }, this.#partOf(lifetime), this.#ingress()];
+  }
+
+  #ingress(): NetworkController {
+    const failure = (): string | undefined => (this.isIngressPortTaken ? "port 80 is taken by nginx" : undefined);
+    return {
+      name: "ingress",
+      isExternalOnly: true,
+      get error() {
+        return failure();
+      },
+      get failure() {
+        return failure();
+      },
+      apply: async () => {},
+      remove: async () => {},
+    };
   }
 
   #partOf(lifetime: Lifetime): NetworkController {

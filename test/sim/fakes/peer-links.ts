@@ -184,7 +184,7 @@ export class SimPeerLinks implements PeerLinks {
     const way = [this.#host.address, target?.address ?? ""];
     const isOpen = (): boolean => network.isOpen(way) && network.isOpen(way.toReversed());
     const delayMs = network.delayMs(way) + network.delayMs(way.toReversed());
-    if (!isOpen() || delayMs > DIAL_TIMEOUT_MS)
+    if (!isOpen() || target?.dropsMeshInput === true || delayMs > DIAL_TIMEOUT_MS)
       return await scheduler.later(DIAL_TIMEOUT_MS, this.#lifetime, () => refuse("no answer"));
     return await scheduler.later(delayMs, this.#lifetime, () => {
       const listener = peerListeners.get(address);

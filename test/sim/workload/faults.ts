@@ -227,7 +227,26 @@ const ENGINES: readonly Fault[] = [
   }),
 ];
 
-export const FAULTS: readonly Fault[] = [...NETWORK, ...PROCESSES, ...DISKS_AND_CLOCKS, ...ENGINES];
+const CONDITIONS: readonly Fault[] = [
+  fault("engine's disk full", 90_000, 40_000, (_, { engine }) => {
+    engine.trouble = { ...engine.trouble, isDiskFull: true };
+    return () => (engine.trouble = { ...engine.trouble, isDiskFull: false });
+  }),
+  fault("memory low", 90_000, 40_000, (_, host) => {
+    host.isMemoryLow = true;
+    return () => (host.isMemoryLow = false);
+  }),
+  fault("firewall drops mesh input", 120_000, 60_000, (_, host) => {
+    host.dropsMeshInput = true;
+    return () => (host.dropsMeshInput = false);
+  }),
+  fault("ingress port taken", 90_000, 40_000, (_, { rules }) => {
+    rules.isIngressPortTaken = true;
+    return () => (rules.isIngressPortTaken = false);
+  }),
+];
+
+export const FAULTS: readonly Fault[] = [...NETWORK, ...PROCESSES, ...DISKS_AND_CLOCKS, ...ENGINES, ...CONDITIONS];
 
 function fault(name: string, everyMs: number, lastsMs: number, begin: StartFault): Fault {
   return { name, everyMs, lastsMs, begin };
@@ -298,6 +317,9 @@ export class FaultInjector {
       host.files.health = GOOD_DISK;
       host.engine.trouble = NO_ENGINE_FAULTS;
       host.rules.trouble = 0;
+      host.rules.isIngressPortTaken = false;
+      host.isMemoryLow = false;
+      host.dropsMeshInput = false;
       host.clock.resetWall();
       host.resume();
       host.powerOn();

@@ -7,6 +7,7 @@ import type { ResourceAmounts } from "../../../src/core/model/service-spec.ts";
 import { AgentCore } from "../../../workers/agent/agent-core.ts";
 import { bridgeOptions } from "../../../workers/agent/engine/bridge-options.ts";
 import type { AgentStream } from "../../../workers/agent/session/shared.ts";
+import type { HostResources } from "../../../workers/agent/host/resource-pressure.ts";
 import { IssuerKeys } from "../../../workers/agent/session/issuer.ts";
 import { AgentFiles } from "../fakes/agent-files.ts";
 import type { Connection } from "../fakes/connection.ts";
@@ -66,6 +67,9 @@ export class Host implements NetworkMachine {
   /** The agent's connections to and from its peers. */
   readonly peerConnections = new Set<PeerConnection>();
   meshAddress = "";
+  isMemoryLow = false;
+  /** Whether the host's firewall drops new connections from its peers. Established ones continue. */
+  dropsMeshInput = false;
   /** The simulation time until which the agent was last down or paused. */
   disturbedMs = 0;
   /** The simulation time until which the whole machine was last suspended. */
@@ -179,6 +183,14 @@ export class Host implements NetworkMachine {
     };
   }
 
+  #resources(): HostResources {
+    const bytes = { free: this.engine.trouble.isDiskFull ? 0 : 1e10, total: 2e10 };
+    return {
+      fileSystems: [{ path: "/var/lib/docker", bytes, inodes: { free: 1e6, total: 2e6 } }],
+      memoryBytes: { free: this.isMemoryLow ? 1e6 : 1e9, total: 2e9 },
+    };
+  }
+
   startAgent(): void {
     if (this.#machine === undefined || this.#process?.isAlive === true) return;
     const lifetime = new Lifetime(`agent of ${this.name}`, this.#machine);
@@ -223,6 +235,7 @@ export class Host implements NetworkMachine {
           resolvConf: () => undefined,
         },
         nodeFacts: async () => this.facts(),
+        readResources: () => this.#resources(),
         networkControllers: this.rules.partsOf(lifetime),
         peers: {
           links: new SimPeerLinks(this.#simulation, this, lifetime),

@@ -2,6 +2,7 @@
 // cached.
 
 import { readFileSync, statfsSync } from "node:fs";
+import type { Capacity, FileSystemUsage, HostResources } from "./resource-pressure.ts";
 
 export function readBootId(): string {
   return readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim();
@@ -9,8 +10,13 @@ export function readBootId(): string {
 
 /** Returns MemTotal − MemAvailable: the memory that is in use and cannot be reclaimed. */
 export function memoryUsedBytes(meminfo: string = readFileSync("/proc/meminfo", "utf8")): number {
+  const { free, total } = memoryCapacity(meminfo);
+  return total - free;
+}
+
+function memoryCapacity(meminfo: string): Capacity {
   const kib = (name: string): number => Number(new RegExp(`^${name}:\\s+(\\d+)`, "m").exec(meminfo)?.[1] ?? 0);
-  return (kib("MemTotal") - kib("MemAvailable")) * 1024;
+  return { free: kib("MemAvailable") * 1024, total: kib("MemTotal") * 1024 };
 }
 
 export type CpuTimes = { readonly busy: number; readonly total: number };
@@ -33,4 +39,22 @@ export function cpuFraction(before: CpuTimes, after: CpuTimes): number {
 export function diskBytes(path: string): { readonly free: number; readonly total: number } {
   const stat = statfsSync(path);
   return { free: stat.bavail * stat.bsize, total: stat.blocks * stat.bsize };
+}
+
+/** Reads the available memory, and the usage of the file systems that contain these paths. */
+export function readHostResources(paths: readonly string[]): HostResources {
+  return {
+    fileSystems: paths.flatMap(fileSystemUsage),
+    memoryBytes: memoryCapacity(readFileSync("/proc/meminfo", "utf8")),
+  };
+}
+
+function fileSystemUsage(path: string): readonly FileSystemUsage[] {
+  try {
+    const { bavail, blocks, bsize, ffree, files } = statfsSync(path);
+    return [{ path, bytes: { free: bavail * bsize, total: blocks * bsize }, inodes: { free: ffree, total: files } }];
+  } catch {
+    // Docker's data directory may have been moved or unmounted since Docker last named it.
+    return [];
+  }
 }

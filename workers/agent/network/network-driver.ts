@@ -47,6 +47,8 @@ class NetworkDriver {
   #appliedVersion: DocumentVersion | undefined;
   #readyTasks: ReadonlySet<TaskId> = new Set();
   readonly #problems = new Map<string, string>();
+  /** For each controller, the reason why it did not work at all in its last run. */
+  readonly #failures = new Map<string, string | undefined>();
 
   constructor(context: NetworkDriverContext) {
     this.#context = context;
@@ -68,6 +70,10 @@ class NetworkDriver {
     return this.#problems.size === 0
       ? undefined
       : [...this.#problems].map(([name, reason]) => `${name}: ${reason}`).join("; ");
+  }
+
+  get failure(): string | undefined {
+    return [...this.#failures.values()].find((reason) => reason !== undefined);
   }
 
   get state(): NetworkState {
@@ -124,10 +130,12 @@ class NetworkDriver {
     const slowTimer = clock.after(SLOW_CONTROLLER_MS, () => this.#setProblem(controller.name, "not finished yet"));
     try {
       await controller.apply(view);
+      this.#failures.set(controller.name, controller.failure);
       this.#setProblem(controller.name, controller.error);
       if (!this.#loop.isStopped) this.#context.onControllerApplied(controller, view);
       return true;
     } catch (error) {
+      this.#failures.set(controller.name, `the agent cannot configure the ${controller.name}`);
       this.#setProblem(controller.name, reasonOf(error));
       return false;
     } finally {
@@ -192,6 +200,16 @@ export class NetworkStages {
   get problem(): string | undefined {
     const problems = [this.#baseStage.problem, this.#ingressStage?.problem].filter((message) => message !== undefined);
     return problems.length === 0 ? undefined : problems.join("; ");
+  }
+
+  /** Whether the network that containers need could not be set up. */
+  get hasBaseFailure(): boolean {
+    return this.#baseStage.failure !== undefined;
+  }
+
+  /** The reason why the ingress does not work at all, if any. A single rejected route does not count. */
+  get ingressFailure(): string | undefined {
+    return this.#ingressStage?.failure;
   }
 
   get state(): NetworkState {

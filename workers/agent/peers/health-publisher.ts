@@ -16,6 +16,8 @@ const MAX_RECONNECT_MS = 2_000;
 const MIN_REPORT_INTERVAL_MS = 50;
 /** A stream counts as dead after this many intervals without a response. */
 const TIMEOUT_INTERVALS = 6;
+/** A peer counts as unreachable after this time without a response. It covers several attempts to reconnect. */
+const UNREACHABLE_AFTER_MS = 10_000;
 
 export type HealthPublisherContext = {
   readonly clock: Clock;
@@ -68,6 +70,11 @@ export class HealthPublisher {
     });
   }
 
+  /** The peers that have not responded for some time, sorted by ID. */
+  get unreachablePeers(): readonly NodeId[] {
+    return [...this.#connections].flatMap(([id, { connection }]) => (connection.isUnreachable ? [id] : [])).sort();
+  }
+
   /** Whether every connected peer has acknowledged the last report. */
   get isAcknowledged(): boolean {
     return (
@@ -96,7 +103,7 @@ class PeerConnection {
   #stream: PeerStream | undefined;
   #isAuthenticated = false;
   #isStopped = false;
-  #lastResponseMs = 0;
+  #lastResponseMs: number;
   /** The number of reports that the peer has not acknowledged yet. */
   #unacknowledgedCount = 0;
   #reconnectDelayMs = FIRST_RECONNECT_MS;
@@ -105,6 +112,11 @@ class PeerConnection {
   constructor(context: HealthPublisherContext, peer: MeshNode) {
     this.#context = context;
     this.#peer = peer;
+    this.#lastResponseMs = context.clock.bootMs();
+  }
+
+  get isUnreachable(): boolean {
+    return this.#context.clock.bootMs() - this.#lastResponseMs > UNREACHABLE_AFTER_MS;
   }
 
   open(): void {

@@ -119,6 +119,10 @@ export class Peers {
     this.#timer ??= clock.after(0, () => void this.#runInterval());
   }
 
+  get unreachablePeers(): readonly NodeId[] {
+    return this.#publisher.unreachablePeers;
+  }
+
   /** Call this when the node's set of ready tasks may have changed. */
   readinessChanged(): void {
     this.#publisher.readinessChanged();

@@ -76,6 +76,7 @@ export class IngressController implements NetworkController {
   readonly #proxy: RunningProxy;
   readonly #rejectedConfig: RejectedConfig;
   #problems: readonly string[] = [];
+  #startError: string | undefined;
   #pool: BackendPool | undefined;
   #reloadedAtMs: number | undefined;
   #openedAtMs = Number.NEGATIVE_INFINITY;
@@ -105,6 +106,11 @@ export class IngressController implements NetworkController {
   get error(): string | undefined {
     const problems = [...this.#problems, ...this.#rejectedConfig.messages];
     return problems.length === 0 ? undefined : problems.join("; ");
+  }
+
+  /** The reason why the last apply could not start the proxy. */
+  get failure(): string | undefined {
+    return this.#startError;
   }
 
   apply(view: NetworkView): Promise<void> {
@@ -189,6 +195,7 @@ export class IngressController implements NetworkController {
   async #apply(view: NetworkView): Promise<void> {
     const fullConfig = proxyConfig(view);
     this.#problems = [];
+    this.#startError = undefined;
     try {
       if (fullConfig.routes.length === 0 && fullConfig.challenges.length === 0) return await this.#stop();
       await this.#queueSample(); // Sample before backends are reassigned.
@@ -225,7 +232,11 @@ export class IngressController implements NetworkController {
       return await this.#targetWithoutFiles(fullConfig);
     });
     const workers = await this.#proxy.workers();
-    if (workers === undefined) return target.certificateFiles === undefined ? undefined : await this.#start();
+    if (workers === undefined) {
+      if (target.certificateFiles !== undefined) return await this.#start();
+      this.#startError = "the configuration of the ingress proxy cannot be written";
+      return;
+    }
     const { pendingRoutes, isOutdated, errors } = await this.#proxy.sync(workers, target);
     for (const problem of errors) this.#addProblem(problem);
     if (target.certificateFiles !== undefined && (pendingRoutes.length > 0 || isOutdated))
@@ -356,6 +367,7 @@ export class IngressController implements NetworkController {
       return processName === undefined ? [] : [`port ${port.replace("/tcp", "")} is taken by ${processName}`];
     });
     if (conflicts.length > 0) {
+      this.#startError = conflicts.join(", ");
       return this.#addProblem(
         `HTTP routes are not served on this node: ${conflicts.join(", ")}; stop it, or move it to another port`,
       );
@@ -364,6 +376,7 @@ export class IngressController implements NetworkController {
       await this.#context.unit.start();
       this.#reloadedAtMs = undefined;
     } catch (error) {
+      this.#startError = "the ingress proxy does not start";
       this.#addProblem(`HTTP routes are not served on this node: ${reasonOf(error)}`);
     }
   }

@@ -1,0 +1,47 @@
+// Decides which nodes are at fault when agents cannot connect to each other over the mesh. One agent cannot know that:
+// its peer may be down, or the peer's firewall may drop the packets. Pure.
+
+import type { NodeId } from "../model/ids.ts";
+import type { NodeStatus } from "../model/records.ts";
+import type { World } from "../model/world.ts";
+
+const MAX_NAMES_SHOWN = 3;
+
+/**
+ * Returns the reason for each node whose mesh does not work. Only connected nodes whose agents check the mesh count.
+ * A broken link is attributed to the end that has more broken links, or else to the end that cannot be reached.
+ */
+export function findMeshFaults({ state, presence }: Pick<World, "state" | "presence">): ReadonlyMap<NodeId, string> {
+  const statuses = [...state.nodeStatus.values()].filter(
+    ({ id, meshCheck }) => meshCheck !== undefined && presence.get(id) === "ready",
+  );
+  const links = brokenLinks(statuses);
+  const peersByNode = new Map<NodeId, Set<NodeId>>(statuses.map(({ id }) => [id, new Set()]));
+  for (const [from, to] of links) {
+    peersByNode.get(from)?.add(to);
+    peersByNode.get(to)?.add(from);
+  }
+  const countOf = (id: NodeId): number => peersByNode.get(id)?.size ?? 0;
+  const faults = new Map<NodeId, string>();
+  for (const id of new Set(links.map(([from, to]) => (countOf(from) > countOf(to) ? from : to)))) {
+    const names = [...(peersByNode.get(id) ?? [])].map((peer) => state.node.get(peer)?.name ?? peer).sort();
+    faults.set(id, `connections with ${formatNames(names)} over the mesh fail`);
+  }
+  for (const { id, meshCheck } of statuses)
+    if (meshCheck?.hasSetupFailed === true) faults.set(id, "the agent cannot set up the network");
+  return faults;
+}
+
+/** A node that cannot set up its network is left out, because that explains its broken links. */
+function brokenLinks(statuses: readonly NodeStatus[]): readonly (readonly [from: NodeId, to: NodeId])[] {
+  const configured = statuses.filter(({ meshCheck }) => meshCheck?.hasSetupFailed !== true);
+  const ids = new Set(configured.map(({ id }) => id));
+  return configured.flatMap(({ id, meshCheck }) =>
+    (meshCheck?.unreachablePeers ?? []).filter((peer) => ids.has(peer)).map((peer) => [id, peer] as const),
+  );
+}
+
+function formatNames(names: readonly string[]): string {
+  const shown = names.slice(0, MAX_NAMES_SHOWN).join(", ");
+  return names.length > MAX_NAMES_SHOWN ? `${shown} and ${names.length - MAX_NAMES_SHOWN} more` : shown;
+}

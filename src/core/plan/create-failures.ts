@@ -1,0 +1,41 @@
+// Decides when a task leaves a node that cannot create its container, for example because the disk is full. Pure.
+
+import { isPausedByFailure } from "../facts/rollouts.ts";
+import { failedAttempts } from "../facts/tasks.ts";
+import type { ClusterView } from "./cluster-view.ts";
+import type { EvaluatedTask, ServiceSnapshot } from "./service-snapshot.ts";
+
+const MAX_ATTEMPTS_ON_NODE = 3;
+/** If a slot's task fails on further nodes too, the cause is probably the service. The task then stays where it is. */
+const MAX_MOVES = 2;
+/** The registry gives every node the same answer. Agents report this only as text. */
+const UNKNOWN_IMAGE_PATTERN = /^image \S+( was not found|: its registry refused)/;
+
+/**
+ * Returns why the task should be stopped, so that its slot is filled on another node, or undefined if it stays.
+ * `failedPredecessors` is the number of tasks that failed in the slot right before it.
+ */
+export function reasonToRetryElsewhere(
+  view: ClusterView,
+  { service, rollout }: ServiceSnapshot,
+  task: EvaluatedTask,
+  failedPredecessors: number,
+): string | undefined {
+  const { record, status } = task;
+  if (status?.state !== "rejected" || status.exhausted || failedAttempts(status) < MAX_ATTEMPTS_ON_NODE)
+    return undefined;
+  if (failedPredecessors >= MAX_MOVES || UNKNOWN_IMAGE_PATTERN.test(status.reason)) return undefined;
+  // A rollout that failed keeps its failed task for inspection.
+  if (rollout?.toVersion === record.specVersion && isPausedByFailure(rollout)) return undefined;
+  if (record.onlyNode !== undefined || record.onlyPrepare === true || hasLocalData(view, task)) return undefined;
+  const target = view.placeFor(service, record.specVersion, { slot: record.slot, insteadOf: task });
+  const failingNodeIds = view.usage.failingNodes(service.id, record.specVersion, view.nowMs);
+  if (target === undefined || failingNodeIds.has(target.nodeId)) return undefined;
+  return `${view.nodeName(record.nodeId)} cannot create it: ${status.reason}`;
+}
+
+/** Whether the task has a pinned volume or writes to a folder of its host. */
+function hasLocalData(view: ClusterView, { record, template }: EvaluatedTask): boolean {
+  const writesToHost = template?.container.mounts.some((mount) => mount.kind === "bind" && !mount.readOnly) === true;
+  return writesToHost || view.usage.pinsOf(record.volumes).length > 0;
+}

@@ -1,0 +1,26 @@
+// Tests how the CLI, the API and the dashboard show a node's conditions.
+
+import { expect, test } from "vitest";
+import { applyChange } from "../../src/core/model/world.ts";
+import { nodeStatus } from "../../src/dashboard/model/status.ts";
+import { serve } from "../api/serving.ts";
+import { Harness } from "./harness.ts";
+
+test.each([
+  ["disk", "disk full", "node_disk_low"],
+  ["memory", "memory low", "node_memory_low"],
+  ["mesh", "mesh down", "node_mesh_down"],
+  ["ingress", "ingress down", "node_ingress_down"],
+])("the condition %s shows as '%s' in lists, and as one problem in the status", async (name, label, kind) => {
+  const { backend, client } = await serve();
+  const { state } = backend.model;
+  const status = state.nodeStatus.get(backend.model.node("n1")) ?? expect.fail("the node has a status");
+  const conditions = { [name]: { reason: "the cause", sinceMs: backend.nowMs() } };
+  applyChange(state, { op: "put", kind: "nodeStatus", record: { ...status, conditions } });
+  const cli = new Harness({ client, nowMs: backend.nowMs() });
+  expect(await cli.run("node", "ls")).toBe(0);
+  expect(cli.stdout).toMatch(new RegExp(`^n1 .* ${label} .* the cause, so the node is the last choice`, "m"));
+  expect(nodeStatus(await client("GET /v1/nodes/{ref}", { ref: "n1" }))).toEqual(["bad", label]);
+  const problems = (await client("GET /v1/status")).problems.filter((one) => one.kind !== "node_agent_outdated");
+  expect(problems).toMatchObject([{ kind, reason: expect.stringContaining("the cause") }]);
+});

@@ -1,0 +1,127 @@
+// Simulates nodes whose disk, memory, mesh or ingress fails. The tests read the stored conditions and the containers.
+
+import { expect, test } from "vitest";
+import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
+import { type ServiceChanges, serviceOf, stackOf } from "../fakes/stacks.ts";
+import { template } from "../fakes/world-model.ts";
+import { Cluster } from "./world/cluster.ts";
+import type { Host } from "./world/host.ts";
+
+const SETTLE_MS = 60_000;
+
+function setDiskFull({ engine }: Host, isDiskFull: boolean): void {
+  engine.trouble = { ...engine.trouble, isDiskFull };
+}
+
+const FAULTS: Readonly<Record<string, (host: Host, isActive: boolean) => void>> = {
+  disk: setDiskFull,
+  memory: (host, isActive) => void (host.isMemoryLow = isActive),
+  ingress: (host, isActive) => void (host.rules.isIngressPortTaken = isActive),
+  mesh: (host, isActive) => {
+    host.dropsMeshInput = isActive;
+    // Established connections would continue.
+    if (isActive) host.killAgent();
+  },
+};
+
+function start(nodes = 3): { readonly cluster: Cluster; readonly host: Host } {
+  const cluster = new Cluster({ seed: "node conditions", nodes });
+  cluster.start();
+  cluster.run(20_000);
+  return { cluster, host: cluster.nodes[1] ?? expect.fail("there is a second node") };
+}
+
+function deploy(cluster: Cluster, changes: ServiceChanges): void {
+  void cluster.machine.command(deployStack(stackOf("shop", [serviceOf("shop", "web", changes)])));
+  cluster.run(20_000);
+}
+
+function conditionsOf({ nodes, state }: Cluster): readonly string[] {
+  return nodes.flatMap(({ id, name }) =>
+    Object.keys(state.nodeStatus.get(id)?.conditions ?? {}).map((condition) => `${name} ${condition}`),
+  );
+}
+
+function hostsWithContainers({ nodes }: Cluster): readonly Host[] {
+  return nodes.filter(({ engine }) => engine.running.length > 0);
+}
+
+test.each(Object.entries(FAULTS))(
+  "a node has the condition %s while the fault lasts, also across restarts, and is the last choice for new tasks",
+  (name, setFault) => {
+    const { cluster, host } = start();
+    setFault(host, true);
+    cluster.run(SETTLE_MS);
+    expect(conditionsOf(cluster)).toEqual([`n2 ${name}`]);
+    host.killAgent();
+    cluster.machine.kill();
+    cluster.run(SETTLE_MS, () => conditionsOf(cluster).length !== 1);
+    expect(conditionsOf(cluster)).toEqual([`n2 ${name}`]);
+    deploy(cluster, { replicas: 3 });
+    expect([...cluster.state.task.values()].filter(({ nodeId }) => nodeId === host.id)).toEqual([]);
+    setFault(host, false);
+    cluster.run(SETTLE_MS);
+    expect(conditionsOf(cluster)).toEqual([]);
+  },
+);
+
+test("a fault that comes and goes every few seconds does not end its condition", () => {
+  const { cluster, host } = start();
+  for (let round = 0; round < 5; round++)
+    for (const isFull of [true, false]) {
+      setDiskFull(host, isFull);
+      cluster.run(6_000);
+      expect(conditionsOf(cluster)).toEqual(["n2 disk"]);
+    }
+});
+
+test.each([2, 3])("no node of %i gets the condition mesh when a peer is off for a while and returns", (nodes) => {
+  const { cluster, host } = start(nodes);
+  const hasMeshCondition = (): boolean => conditionsOf(cluster).some((text) => text.endsWith("mesh"));
+  host.powerOff();
+  cluster.run(2 * SETTLE_MS, hasMeshCondition);
+  host.powerOn();
+  cluster.run(SETTLE_MS, hasMeshCondition);
+  expect(conditionsOf(cluster)).toEqual([]);
+});
+
+test("of two nodes, the one whose firewall drops input gets the condition mesh", () => {
+  const { cluster, host } = start(2);
+  FAULTS["mesh"]?.(host, true);
+  cluster.run(SETTLE_MS);
+  expect(conditionsOf(cluster)).toEqual(["n2 mesh"]);
+});
+
+/** Fills the disk of the node that runs the only task, and kills the task's container. Returns that node. */
+function killOnFullDisk(cluster: Cluster): Host {
+  const [home = expect.fail("the task runs")] = hostsWithContainers(cluster);
+  setDiskFull(home, true);
+  for (const container of home.engine.running) home.engine.exit(container, 137, false);
+  cluster.run(SETTLE_MS);
+  return home;
+}
+
+test("a task that its node cannot create moves to another node", () => {
+  const { cluster } = start();
+  deploy(cluster, { replicas: 1 });
+  const home = killOnFullDisk(cluster);
+  expect(hostsWithContainers(cluster).map((host) => host === home)).toEqual([false]);
+});
+
+test("a task that its node cannot create stays if it writes to a folder of that host", () => {
+  const { cluster } = start();
+  const mounts = [{ kind: "bind", source: "/srv/db", target: "/data", readOnly: false, createSource: true }] as const;
+  deploy(cluster, { replicas: 1, template: { container: { ...template().container, mounts } } });
+  const home = killOnFullDisk(cluster);
+  setDiskFull(home, false);
+  cluster.run(2 * SETTLE_MS);
+  expect(hostsWithContainers(cluster).map((host) => host === home)).toEqual([true]);
+});
+
+test("a task that no node can create moves only twice", () => {
+  const { cluster } = start(5);
+  for (const host of cluster.nodes) setDiskFull(host, true);
+  deploy(cluster, { replicas: 1 });
+  cluster.run(5 * SETTLE_MS);
+  expect(cluster.state.task.size).toBe(3);
+});

@@ -1,0 +1,79 @@
+// Checks the node's disk, memory, ingress and mesh at intervals, and provides the results as part of the node's facts.
+// The condition `engine` comes from tasks/engine-outage.ts.
+
+import { type ConditionState, observeCondition } from "../../../src/core/model/condition-state.ts";
+import type { NodeId } from "../../../src/core/model/ids.ts";
+import type { ConditionName } from "../../../src/core/model/node-conditions.ts";
+import type { Welcome } from "../../../src/core/protocol/frames.ts";
+import type { Clock, Timer } from "../../../src/ports/clock.ts";
+import type { NetworkStages } from "../network/network-driver.ts";
+import { diskPressure, type HostResources, memoryPressure } from "./resource-pressure.ts";
+
+const CHECK_INTERVAL_MS = 2_000;
+/** How long a fault must last before it is reported. A full disk rarely recovers by itself. */
+const DELAY_MS = { disk: 0, memory: 10_000, ingress: 10_000 } as const;
+
+type ConditionFacts = Pick<Welcome["node"], "conditions" | "uncheckedConditions" | "meshCheck">;
+
+export type ConditionMonitorContext = {
+  readonly clock: Clock;
+  readonly readResources: () => HostResources;
+  readonly network: Pick<NetworkStages, "hasBaseFailure" | "ingressFailure">;
+  readonly unreachablePeers: () => readonly NodeId[];
+  /** Called when the facts have changed. */
+  readonly onChange: () => void;
+};
+
+export class ConditionMonitor {
+  readonly #context: ConditionMonitorContext;
+  readonly #states = new Map<ConditionName, ConditionState>();
+  #facts: ConditionFacts = { uncheckedConditions: ["disk", "memory", "ingress"] };
+  #timer: Timer | undefined;
+
+  constructor(context: ConditionMonitorContext) {
+    this.#context = context;
+  }
+
+  /** Returns this monitor's facts together with the given ones. */
+  addTo({ conditions, uncheckedConditions = [] }: ConditionFacts): ConditionFacts {
+    return {
+      ...this.#facts,
+      conditions: { ...conditions, ...this.#facts.conditions },
+      uncheckedConditions: [...uncheckedConditions, ...(this.#facts.uncheckedConditions ?? [])],
+    };
+  }
+
+  start(): void {
+    this.#timer = this.#context.clock.after(CHECK_INTERVAL_MS, () => this.start());
+    const facts = this.#check();
+    if (JSON.stringify(facts) === JSON.stringify(this.#facts)) return;
+    this.#facts = facts;
+    this.#context.onChange();
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+  }
+
+  #check(): ConditionFacts {
+    const { readResources, network, unreachablePeers } = this.#context;
+    const resources = readResources();
+    const isActive = (name: ConditionName): boolean => this.#states.get(name)?.result === "bad";
+    this.#observe("disk", diskPressure(resources, isActive("disk")));
+    this.#observe("memory", memoryPressure(resources, isActive("memory")));
+    this.#observe("ingress", network.ingressFailure);
+    const states = [...this.#states];
+    return {
+      conditions: Object.fromEntries(
+        states.flatMap(([name, { result, reason }]) => (result === "bad" ? [[name, { reason }]] : [])),
+      ),
+      uncheckedConditions: states.flatMap(([name, { result }]) => (result === "unchecked" ? [name] : [])),
+      meshCheck: { hasSetupFailed: network.hasBaseFailure, unreachablePeers: unreachablePeers() },
+    };
+  }
+
+  #observe(name: keyof typeof DELAY_MS, reason: string | undefined): void {
+    const nowMs = this.#context.clock.bootMs();
+    this.#states.set(name, observeCondition(this.#states.get(name), reason, DELAY_MS[name], nowMs));
+  }
+}

@@ -1,0 +1,33 @@
+// Decides whether the host is running out of disk space, inodes or memory. The reasons have no current figures, because
+// the coordinator stores each change of a reason. Pure.
+
+export type Capacity = { readonly free: number; readonly total: number };
+export type FileSystemUsage = { readonly path: string; readonly bytes: Capacity; readonly inodes: Capacity };
+export type HostResources = { readonly fileSystems: readonly FileSystemUsage[]; readonly memoryBytes: Capacity };
+
+/** A resource is low if less than this fraction is free, and also less than its minimum below. */
+const LOW_FRACTION = 0.05;
+const MIN_DISK_BYTES = 2 * 1024 ** 3;
+const MIN_INODES = 20_000;
+const MIN_MEMORY_BYTES = 100 * 1024 ** 2;
+/** An active condition ends only above a higher limit, so that it does not flap around the limit. */
+const RECOVERY_FACTOR = 1.5;
+
+/** A total of 0 means that there is no limit, as with inodes on Btrfs. */
+function isLow({ free, total }: Capacity, minimum: number, isActive: boolean): boolean {
+  return free < Math.min(total * LOW_FRACTION, minimum) * (isActive ? RECOVERY_FACTOR : 1);
+}
+
+/** Returns the reason for the condition `disk`, if any. `isActive` says whether the node has that condition now. */
+export function diskPressure({ fileSystems }: HostResources, isActive: boolean): string | undefined {
+  for (const { path, bytes, inodes } of fileSystems) {
+    if (isLow(bytes, MIN_DISK_BYTES, isActive)) return `the disk of ${path} has little or no space left`;
+    if (isLow(inodes, MIN_INODES, isActive)) return `the disk of ${path} has few or no inodes left`;
+  }
+  return undefined;
+}
+
+/** Returns the reason for the condition `memory`, if any. */
+export function memoryPressure({ memoryBytes }: HostResources, isActive: boolean): string | undefined {
+  return isLow(memoryBytes, MIN_MEMORY_BYTES, isActive) ? "the host has almost no memory available" : undefined;
+}
