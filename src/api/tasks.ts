@@ -118,7 +118,7 @@ export function taskView(world: World, task: Task): TaskView {
     stateAt: iso(status?.stateAtMs ?? task.assignedAtMs ?? task.createdAtMs),
     attempt: status?.attempt ?? 0,
     reason: reasonFor(world, task, status),
-    ...optionalField("healthy", status?.state === "running" && status.outage === "unhealthy" ? false : status?.healthy),
+    ...(isOnSilentNode(world, task) ? { nodeSilent: true as const } : optionalField("healthy", healthOf(status))),
     ...optionalField("exitCode", status?.exitCode),
     ...optionalField("nodeId", nodeId),
     ...optionalField("node", nodeId === undefined ? undefined : state.node.get(nodeId)?.name),
@@ -133,6 +133,16 @@ export function taskView(world: World, task: Task): TaskView {
     ...optionalField("probeAnswer", status?.probeAnswer),
     createdAt: iso(task.createdAtMs),
   };
+}
+
+function healthOf(status: TaskStatus | undefined): boolean | undefined {
+  return status?.state === "running" && status.outage === "unhealthy" ? false : status?.healthy;
+}
+
+/** While failover is suspended, a node that is down never counts as lost, so its tasks' last status stays stored. */
+function isOnSilentNode(world: World, { id, nodeId }: Task): boolean {
+  if (!world.failoverSuspended || nodeId === undefined || world.connecting?.has(nodeId) === true) return false;
+  return world.presence.get(nodeId) !== "ready" && !hasTerminated(world.state.taskStatus.get(id));
 }
 
 /** Until its agent reports a status, a task is pending or assigned. */
@@ -152,6 +162,8 @@ function reasonFor(world: World, task: Task, status: TaskStatus | undefined): st
     if (node === undefined) return "its node was removed";
     return node.confirmedDeadAtMs === undefined ? `${node.name} is lost` : `${node.name} is confirmed dead`;
   }
+  if (isOnSilentNode(world, task))
+    return `${world.state.node.get(task.nodeId ?? "")?.name} is silent, and failover is suspended`;
   if (task.desired === "running" && task.withdrawal !== undefined) {
     const laggingNodes = nodesBehind(world, task.withdrawal.routesGeneration);
     if (laggingNodes.length > 0)

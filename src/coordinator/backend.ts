@@ -11,8 +11,9 @@ import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom, type NodeId, type TaskId, type TokenId } from "../core/model/ids.ts";
 import type { Node, Task, Volume } from "../core/model/records.ts";
 import type { JoinProgress } from "../contract/nodes.ts";
-import type { State } from "../core/model/world.ts";
+import type { State, World } from "../core/model/world.ts";
 import type { ExecQuery, LogQuery } from "../core/protocol/agent-api.ts";
+import { engineCondition } from "../core/facts/nodes.ts";
 import { hasReleasedResources, isCompleted } from "../core/facts/tasks.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { NextRunTime } from "../core/model/job.ts";
@@ -38,7 +39,8 @@ export type BackendInput = {
   readonly coordinator: Pick<
     Coordinator,
     "worldOf" | "onChange" | "messageOf" | "needsUpgrade" | "refusalOf" | "pauseOf" | "routesBehindMs"
-  >;
+  > &
+    Partial<Pick<Coordinator, "displayedState">>;
   readonly joins: Pick<NodeJoiner, "join" | "inProgress">;
   readonly upgrades: Pick<AgentUpgrades, "upgrade">;
   readonly calls: AgentCalls;
@@ -90,7 +92,7 @@ export function createBackend(input: BackendInput): Backend {
   const tokenLastUsedMs = new Map<TokenId, number>();
   const context = commandContextFactory(input);
   return {
-    world: () => coordinator.worldOf(queue.state),
+    world: () => coordinator.worldOf(coordinator.displayedState?.() ?? queue.state),
     revision: () => queue.revision,
     epoch: () => input.epoch,
     nowMs: () => clock.nowMs(),
@@ -303,6 +305,19 @@ function describeRemainingVolumes(state: State, volumes: readonly Volume[]): str
   ].join("; ");
 }
 
+/** Throws if the node's Docker is down, because its containers can then be neither stopped nor removed. */
+function requireEngine({ state, presence }: World, { id, name }: Node): void {
+  const condition = presence.get(id) === "ready" ? engineCondition(state, id) : undefined;
+  if (condition === undefined) return;
+  throw new DavitError(
+    "unavailable",
+    `cannot remove ${name}: ${condition.reason}, so its containers cannot be removed`,
+    {
+      hint: `${name} is drained. Start Docker there and run the same command again, or use --force to remove the node anyway`,
+    },
+  );
+}
+
 async function waitForDrain(
   { queue, clock, coordinator }: BackendInput,
   node: Node,
@@ -321,6 +336,7 @@ async function waitForDrain(
     const remaining = [...queue.state.task.values()].filter(
       (task) => task.nodeId === node.id && !hasReleasedResources(queue.state, task) && !isCompleted(queue.state, task),
     );
+    if (remaining.every(({ desired }) => desired !== "running")) requireEngine(coordinator.worldOf(queue.state), node);
     const elapsedMs = clock.bootMs() - startedMs;
     if (remaining.length === 0)
       return report({ step: "drain", state: "done", message: "no task is left on it", elapsedMs });

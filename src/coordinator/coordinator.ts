@@ -19,7 +19,7 @@ import type { CommitQueue } from "./commit-queue.ts";
 import type { Controller, ControllerContext } from "./controllers/controller.ts";
 import { RoutesDocuments } from "./documents/routes-documents.ts";
 import { secretOf } from "./documents/secret-values.ts";
-import { configOf, AssignmentDocuments } from "./documents/assignment-documents.ts";
+import { configOf, keptImages, AssignmentDocuments } from "./documents/assignment-documents.ts";
 import type { Trust } from "./keys/trust.ts";
 import { PreviewController } from "./scheduler/preview-controller.ts";
 import { MeshConditionController } from "./nodes/mesh-condition-controller.ts";
@@ -160,6 +160,11 @@ export class Coordinator {
       failoverSuspended: this.#presence.failoverSuspended,
       routesGeneration: this.#input.queue.revision,
     };
+  }
+
+  /** Returns the state to show to users. While the disk is full, it includes the agents' unsaved reports. */
+  displayedState(): State {
+    return this.#reports.withUnsavedReports(this.#input.queue.state);
   }
 
   /** Like `worldOf`, but refreshes node presence first, in case this process was paused. Use it for decisions. */
@@ -315,6 +320,7 @@ export class Coordinator {
         trust,
         log: log.with({ part: "session" }),
         events: this.#sessionEvents(),
+        keptImages: () => keptImages(queue.state),
         configOf: (id, config) => {
           const tasks = [...this.#taskIndex.tasksOf(id)];
           return configOf(queue.state, tasks, config) ?? secretOf(queue.state, tasks, config, unseal);

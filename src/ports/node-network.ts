@@ -54,6 +54,8 @@ export interface NetworkController {
    * overlap, and change nothing if the node already matches.
    */
   apply(view: NetworkView): Promise<void>;
+  /** Calls the listener when another program may have undone `apply`. Returns a function that ends the watch. */
+  watch?(onOutsideChange: () => void): () => void;
   /** Removes everything that the controller installed. Called when the node leaves the cluster. */
   remove(): Promise<void>;
 }

@@ -1,4 +1,4 @@
-// Tests that the engine's ping fails while Docker answers and its containerd hangs, and in no other state of containerd.
+// Tests that the engine's ping fails while Docker answers and its containerd hangs or stays stopped, and in no other state of containerd.
 // The sockets are real, and so is the process whose command line names containerd's socket.
 
 import { spawn } from "node:child_process";
@@ -68,6 +68,15 @@ test("while containerd hangs, the agent's pings share one connection, and they s
   await expect.poll(() => docker.ping().then(() => "answered")).toBe("answered");
   hangs = true;
   await expect(docker.ping()).rejects.toMatchObject(HANG);
+});
+
+test("pinging Docker fails while containerd stays stopped, and succeeds once it runs again", async () => {
+  const host = await startDocker("dockerd --containerd=SOCKET");
+  const docker = new DockerEngine(host.dockerSocket, SHORT_TIMEOUT_MS);
+  const ping = (): Promise<string> => docker.ping().then(() => "answered", String);
+  await expect.poll(ping).toContain("containerd is not running");
+  await startContainerd(host, (socket) => socket.write(SETTINGS_FRAME));
+  await expect.poll(ping).toBe("answered");
 });
 
 test("pinging Docker succeeds at every stage of a containerd restart", async () => {

@@ -79,6 +79,7 @@ export class CoordinatorSide {
       trust: this.trust,
       chain: this.#chain,
       newNonce: () => "coordinator-nonce",
+      keptImages: () => [],
       configOf: (_, config) => this.configs.get(config),
       assignmentsOf: () => ({ revision: this.revision, sections: this.sections }),
       statusOf: (taskId) => this.known.get(taskId),

@@ -1,12 +1,7 @@
 // Tests which images the agent removes from a node and which it keeps.
 
 import { describe, expect, test } from "vitest";
-import {
-  DISK_FULL_FRACTION,
-  ImageCollector,
-  KEEP_UNUSED_MS,
-  planCollection,
-} from "../../workers/agent/tasks/image-collector.ts";
+import { ImageCollector, KEEP_UNUSED_MS, planCollection } from "../../workers/agent/tasks/image-collector.ts";
 import { AgentWorld, IMAGE, taskAssignmentOf } from "./agent-world.ts";
 import { silentLog } from "../fakes/silent-log.ts";
 
@@ -16,12 +11,8 @@ describe("the image cleanup plan", () => {
   const used = { "web:v2": 2, "web:v1": 1, "sha256:ab": 0 };
 
   test("image cleanup removes long-unused images, least recently used first, and never one that is needed", () => {
-    expect(planCollection(used, new Set(["web:v1"]), 0, KEEP_UNUSED_MS + 3)).toEqual(["sha256:ab", "web:v2"]);
-    expect(planCollection(used, new Set(), 0, KEEP_UNUSED_MS)).toEqual([]);
-  });
-
-  test("image cleanup removes unused images immediately when the disk is nearly full", () => {
-    expect(planCollection(used, new Set(["web:v2"]), DISK_FULL_FRACTION + 0.01, 3)).toEqual(["sha256:ab", "web:v1"]);
+    expect(planCollection(used, new Set(["web:v1"]), new Set(), KEEP_UNUSED_MS + 3)).toEqual(["sha256:ab", "web:v2"]);
+    expect(planCollection(used, new Set(), new Set(), KEEP_UNUSED_MS)).toEqual([]);
   });
 });
 
@@ -29,7 +20,14 @@ describe("an image whose tag now points to another image", () => {
   const OLD = `sha256:${IMAGE}`;
 
   function collectorOf({ engine, disk, clock, core }: AgentWorld): ImageCollector {
-    return new ImageCollector({ engine, disk, clock, core, log: silentLog, diskPath: () => "/" });
+    return new ImageCollector({
+      engine,
+      disk,
+      clock,
+      core,
+      log: silentLog,
+      diskSpace: () => ({ free: 50, total: 100 }),
+    });
   }
 
   test("an image that lost its tag is removed once no container uses it and its retention time has passed", async () => {
@@ -60,5 +58,37 @@ describe("an image whose tag now points to another image", () => {
     await world.clock.advance(KEEP_UNUSED_MS + DAY_MS);
     await collector.collect();
     expect([...world.engine.localImages.keys()]).toEqual(["mine:v1"]);
+  });
+});
+
+describe("a nearly full disk", () => {
+  const PULLED = ["registry.lab/web:old", "registry.lab/web:kept"];
+
+  /** Runs and removes tasks with two pulled images and the local IMAGE. Returns the images left after a collection. */
+  async function imagesLeft(keptImages: readonly string[] | undefined): Promise<readonly string[]> {
+    const world = await new AgentWorld().start();
+    const { engine, disk, clock, core } = world;
+    for (const image of PULLED) engine.registryImages.add(image);
+    const { container } = taskAssignmentOf(1);
+    await world.assign(
+      ...[...PULLED, IMAGE].map((image, at) => taskAssignmentOf(at + 1, { container: { ...container, image } })),
+    );
+    await world.assign();
+    await clock.advance(60_000);
+    const diskSpace = () => ({ free: 1, total: 100 });
+    const collection = new ImageCollector({ engine, disk, clock, core, log: silentLog, diskSpace }).collect();
+    await clock.advance(1);
+    if (keptImages !== undefined) core.onKeptImages(keptImages);
+    await clock.advance(10_000);
+    await collection;
+    return [...engine.localImages.keys()].sort();
+  }
+
+  test("the agent removes the images that it pulled, but not those of kept versions or those built on the host", async () => {
+    expect(await imagesLeft(["registry.lab/web:kept"])).toEqual(["registry.lab/web:kept", IMAGE]);
+  });
+
+  test("the agent removes no image early while no coordinator names the kept ones", async () => {
+    expect(await imagesLeft(undefined)).toHaveLength(3);
   });
 });

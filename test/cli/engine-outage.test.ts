@@ -56,3 +56,12 @@ test("a drain finishes during a Docker outage and names the tasks that the node 
     "n1 is drained, but Docker does not answer there. These tasks may run until it does: shop_web.1\n",
   );
 });
+
+test("node rm says that Docker does not answer, instead of waiting for the node's tasks to stop", async () => {
+  const { backend, cli } = await outage();
+  const { state } = backend.model;
+  for (const task of state.task.values())
+    applyChange(state, { op: "put", kind: "task", record: { ...task, desired: "shutdown" } });
+  expect(await cli.run("node", "rm", "n1")).not.toBe(0);
+  expect(cli.stderr).toMatch(/cannot remove n1: Docker does not answer.*--force/s);
+});

@@ -3,7 +3,8 @@
 import { expect, test } from "vitest";
 import { applyChange } from "../../src/core/model/world.ts";
 import { nodeStatus } from "../../src/dashboard/model/status.ts";
-import { serve } from "../api/serving.ts";
+import { deploy, serve } from "../api/serving.ts";
+import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 
 test.each([
@@ -23,4 +24,17 @@ test.each([
   expect(nodeStatus(await client("GET /v1/nodes/{ref}", { ref: "n1" }))).toEqual(["bad", label]);
   const problems = (await client("GET /v1/status")).problems.filter((one) => one.kind !== "node_agent_outdated");
   expect(problems).toMatchObject([{ kind, reason: expect.stringContaining("the cause") }]);
+});
+
+test("ps does not call a task healthy whose node is silent while failover is suspended", async () => {
+  const { backend, client } = await serve();
+  const id = backend.model.node("n1");
+  await deploy(client, stackOf("shop", [serviceOf("shop", "web", { replicas: 1 })]));
+  backend.run(20_000);
+  backend.model.presence.set(id, "silent");
+  backend.model.failoverSuspended = true;
+  const cli = new Harness({ client, nowMs: backend.nowMs() });
+  expect(await cli.run("ps")).toBe(0);
+  expect(cli.stdout).toMatch(/ running\? .* n1 is silent, and failover is suspended$/m);
+  expect(cli.stdout).not.toContain("healthy");
 });

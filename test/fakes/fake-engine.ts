@@ -103,6 +103,12 @@ export class FakeEngine implements ContainerEngine {
     this.#emit({ kind: "container", action: "kill", containerId: id, signal: { number, atMs } });
   }
 
+  /** Simulates `docker pause` and `docker unpause`. */
+  setPaused(id: string, isPaused: boolean): void {
+    this.containersById.set(id, { ...this.#requireContainer(id), state: isPaused ? "paused" : "running" });
+    this.#emit({ kind: "container", action: isPaused ? "pause" : "unpause", containerId: id });
+  }
+
   /** Like `exit`, but emits no event, as if the engine was down or the event was lost. */
   exitWithoutEvent(id: string, exitCode: number): void {
     this.#markExited(id, exitCode, {});
@@ -265,6 +271,8 @@ export class FakeEngine implements ContainerEngine {
     if (this.isRegistryDown) throw new EngineError("registry_unreachable", "dial tcp: no route to host");
     if (!this.registryImages.has(reference)) throw new EngineError("image_not_found", `${reference} not found`);
     this.putImage(reference);
+    const image = this.localImages.get(reference);
+    if (image !== undefined) this.localImages.set(reference, { ...image, digest: image.id });
   }
 
   async listImages(): Promise<readonly EngineImage[]> {

@@ -35,6 +35,8 @@ import { EngineWatch, type EngineWorker } from "./tasks/engine-watch.ts";
 import { Prober } from "./tasks/prober.ts";
 import { Reconciler } from "./tasks/reconciler.ts";
 
+const KEPT_IMAGES_TIMEOUT_MS = 5_000;
+
 /** The stores that are loaded from the node's disk at startup. */
 type LoadedStores = {
   readonly epochs: EpochStore;
@@ -73,6 +75,7 @@ export class AgentCore implements SessionShared {
   #session: OpenSession | undefined;
   #hostShutdown: HostShutdown | undefined;
   readonly #appliedVersions: AppliedVersions;
+  #resolveKeptImages: ((images: readonly string[]) => void) | undefined;
   #reportedNetworkError: string | undefined;
 
   private constructor(ports: AgentPorts, identity: AgentIdentity, loaded: LoadedStores) {
@@ -270,6 +273,23 @@ export class AgentCore implements SessionShared {
 
   onTasksMoving(tasks: number): void {
     this.#hostShutdown?.setMovingTasks(tasks);
+  }
+
+  /** Asks the coordinator for the images of stored service versions. Undefined if none is connected, or it is too old. */
+  fetchKeptImages(): Promise<readonly string[] | undefined> {
+    return new Promise((resolve) => {
+      this.#resolveKeptImages = resolve;
+      this.clock.after(KEPT_IMAGES_TIMEOUT_MS, () => resolve(undefined));
+      this.sendFrame({ type: "wantKeptImages" });
+    });
+  }
+
+  onKeptImages(images: readonly string[]): void {
+    this.#resolveKeptImages?.(images);
+  }
+
+  get isEngineDown(): boolean {
+    return this.#outage.facts.conditions?.engine !== undefined;
   }
 
   /** A short status text for the agent. */

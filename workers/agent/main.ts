@@ -27,12 +27,14 @@ import { FunctionEngine } from "./engine/function-engine.ts";
 import { createImages } from "./images/create-images.ts";
 import type { NodeImages } from "./images/node-images.ts";
 import { createProbeRunner } from "./tasks/probes.ts";
+import { startDiskRecovery } from "./host/disk-recovery.ts";
 import { HostReporter } from "./host/host-reporter.ts";
 import { createPortOwnerLookup } from "./host/listening.ts";
 import { liveContainers } from "./host/live-containers.ts";
 import { NodeFactsReader } from "./host/node-facts.ts";
 import { applyPriorities } from "./host/priorities.ts";
-import { readBootId, readHostResources } from "./host/proc.ts";
+import { diskBytes, readBootId, readHostResources } from "./host/proc.ts";
+import type { HostResources } from "./host/resource-pressure.ts";
 import { isHostStopping } from "./host/host-stopping.ts";
 import { createSdNotify, type SdNotify } from "./host/sd-notify.ts";
 import { serveBulk } from "./http/server.ts";
@@ -49,6 +51,7 @@ import { FirewallController } from "./network/firewall/firewall-controller.ts";
 import { LinuxHost } from "./network/firewall/linux-host.ts";
 import { LinuxBridgePorts } from "./network/firewall/linux-bridge-ports.ts";
 import { AntiSpoofing } from "./network/firewall/anti-spoofing.ts";
+import { watchMeshDeletions } from "./network/mesh/deletion-watch.ts";
 import { MeshController } from "./network/mesh/mesh-controller.ts";
 import { EndpointResolver, resolveHostName } from "./network/mesh/underlay.ts";
 import { removeNetwork } from "./network/remove-network.ts";
@@ -56,7 +59,7 @@ import { runOnHost } from "./network/run-command.ts";
 import { createContainerNetwork } from "./network/container-network.ts";
 import { TcpLinks } from "./peers/tcp-links.ts";
 import { listenForControl } from "./session/control-server.ts";
-import { createAgentDisk } from "./state/disk.ts";
+import { createAgentDisk, diskReserveOf } from "./state/disk.ts";
 import { createSealer, ensureSecretKey } from "./state/secret-key.ts";
 import { claimState } from "./state/identity.ts";
 import { ensureAgentKey, loadAgentSigner } from "./session/agent-key.ts";
@@ -117,7 +120,11 @@ async function serve(paths: AgentPaths): Promise<number> {
   const systemd = createSdNotify(process.env["NOTIFY_SOCKET"]);
   const volumes = new DockerVolumes(paths.engineSocket);
   const volumeStore = createVolumeStore(volumes, config);
-  const { core, reporter, collector, engine, ingress, images } = await createComponents(paths, config, volumeStore);
+  const { core, facts, reporter, collector, engine, ingress, images } = await createComponents(
+    paths,
+    config,
+    volumeStore,
+  );
   const groupId = groupIdOf("davit");
   const control = listenForControl(`${paths.runtimeDir}/control.sock`, groupId, (stream) => core.accept(stream));
   const volumeHost = { ...paths, volumes, clock: core.clock, clusterId: config.clusterId };
@@ -131,11 +138,20 @@ async function serve(paths: AgentPaths): Promise<number> {
     core.log.warn("cannot give davit priority over containers", { reason: reasonOf(error) }),
   );
   collector.start();
+  const diskRecovery = startDiskRecovery({
+    clock: core.clock,
+    log: core.log,
+    run: runOnHost,
+    reserve: diskReserveOf(paths.stateDir),
+    readResources: () => readResources(facts, paths),
+    isEngineDown: () => core.isEngineDown,
+  });
   await core.run(stopRequest);
   systemd.stopping();
   clearInterval(watchdogTimer);
   reporter.stop();
   collector.stop();
+  diskRecovery.stop();
   control.stop(true);
   bulk.close();
   await core.close();
@@ -144,6 +160,7 @@ async function serve(paths: AgentPaths): Promise<number> {
 
 type AgentComponents = {
   readonly core: AgentCore;
+  readonly facts: NodeFactsReader;
   readonly reporter: HostReporter;
   readonly collector: ImageCollector;
   readonly engine: DockerEngine;
@@ -195,7 +212,7 @@ async function createComponents(paths: AgentPaths, config: NodeConfig, store: Vo
       portOwners: createPortOwnerLookup,
       containerNetwork: createContainerNetwork(engine, runOnHost, resolvConfDirectory(paths)),
       nodeFacts: () => facts.read(),
-      readResources: () => readHostResources([facts.engineRoot ?? paths.stateDir, paths.stateDir]),
+      readResources: () => readResources(facts, paths),
       networkControllers: controllers,
       connections: conntrack,
       activity: createServiceActivity(conntrack, ingress, clock),
@@ -210,10 +227,15 @@ async function createComponents(paths: AgentPaths, config: NodeConfig, store: Vo
     clock,
     log,
     core,
-    diskPath: () => facts.engineRoot ?? paths.stateDir,
+    diskSpace: () => diskBytes(facts.engineRoot ?? paths.stateDir),
   });
   const images = createImages(core, { engine, signer, verifierOf, folder: paths.stateDir });
-  return { core, reporter, collector, engine, ingress, images };
+  return { core, facts, reporter, collector, engine, ingress, images };
+}
+
+/** Docker's default directory stands in while Docker has not named its own. */
+function readResources({ engineRoot = "/var/lib/docker" }: NodeFactsReader, { stateDir }: AgentPaths): HostResources {
+  return readHostResources([engineRoot, stateDir]);
 }
 
 function verifierOf(publicJwk: string): Verifier {
@@ -265,6 +287,7 @@ function createNetworkControllers(
       isCoordinatorConnected,
       unitDirectory: UNIT_DIRECTORY,
       recheckIntervalMs: MESH_RECHECK_INTERVAL_MS,
+      watchKernel: (onDeletion) => watchMeshDeletions(clock, onDeletion),
     }),
     new FirewallController({
       host: new LinuxHost(run, clock),

@@ -41,13 +41,13 @@ export function formatTaskState(task: TaskView): string {
   const health =
     task.state !== "running" || task.healthy === undefined ? "" : task.healthy ? " (healthy)" : " (unhealthy)";
   const attempt = task.attempt > 1 ? `, attempt ${task.attempt}` : "";
-  return `${task.state}${task.unseenSince === undefined ? "" : "?"}${health}${attempt}`;
+  return `${task.state}${(task.unseenSince ?? task.nodeSilent) === undefined ? "" : "?"}${health}${attempt}`;
 }
 
 /** Returns the colour for a task: good if healthy, busy if changing, quiet if ended, bad if failed or unhealthy. */
 export function toneOf(task: TaskView): Tone {
   if (task.state === "failed" || task.state === "rejected" || task.healthy === false) return "bad";
-  if (task.unseenSince !== undefined) return "busy";
+  if (task.unseenSince !== undefined || task.nodeSilent === true) return "busy";
   if (task.desired !== "running" || task.state === "shutdown" || task.state === "complete") return "quiet";
   return task.state === "running" ? "good" : "busy";
 }

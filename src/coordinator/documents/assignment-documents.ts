@@ -98,3 +98,8 @@ export function configOf(state: State, taskIds: Iterable<string>, config: string
   }
   return undefined;
 }
+
+/** Returns the images that stored service versions name. A rollback may need any of them. */
+export function keptImages({ serviceVersion }: State): readonly string[] {
+  return [...new Set([...serviceVersion.values()].map(({ spec }) => spec.template.container.image))];
+}

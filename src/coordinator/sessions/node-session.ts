@@ -66,6 +66,8 @@ export type SessionContext = {
   readonly events: SessionEvents;
   /** Returns a new random nonce for the agent to sign. */
   readonly newNonce: () => string;
+  /** Returns the images that stored service versions name. */
+  readonly keptImages: () => readonly string[];
   /** Returns a config's content as Base64, if the node's assignments need it. */
   readonly configOf: (id: NodeId, config: string) => string | undefined;
   /** Returns the node's current assignments and their revision. */
@@ -212,6 +214,8 @@ export class NodeSession {
         return (frame.of === "routes" ? this.#routes : this.#assignments)?.resync();
       case "wantConfig":
         return this.#sendConfigPart(frame);
+      case "wantKeptImages":
+        return this.#stream.send({ type: "keptImages", images: this.#context.keptImages() });
       case "refuse":
         return this.close(`the agent refused the connection: ${frame.message}`);
       case "challenge":

@@ -8,7 +8,7 @@ import { DavitError, DiskFullError, reasonOf } from "../../core/model/errors.ts"
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
 import { CONDITION_NAMES, CONDITIONS, describeCondition } from "../../core/model/node-conditions.ts";
 import type { Change, EventDraft, NodeStatus, Task, TaskStatus } from "../../core/model/records.ts";
-import type { State } from "../../core/model/world.ts";
+import { applyChanges, copyState, type State } from "../../core/model/world.ts";
 import { deleteTaskRecords } from "../../core/plan/step.ts";
 import type { Welcome } from "../../core/protocol/frames.ts";
 import { mergeFacts } from "../../core/assignments/merge-facts.ts";
@@ -40,6 +40,8 @@ export class ReportBatcher {
   #dueMs = 0;
   /** True if the last commit failed because the disk was full. */
   #isDiskFull = false;
+  /** Converts the reports of the last commit to changes, whether or not that commit succeeded. */
+  #lastReports: ((state: State) => CommitRequest) | undefined;
 
   constructor(queue: CommitQueue, clock: Clock, log: Log) {
     this.#queue = queue;
@@ -74,6 +76,14 @@ export class ReportBatcher {
     return this.#flush();
   }
 
+  /** Adds the reports that cannot be saved because the disk is full. The result is for display, not for decisions. */
+  withUnsavedReports(state: State): State {
+    if (!this.#isDiskFull || this.#lastReports === undefined) return state;
+    const copy = copyState(state);
+    applyChanges(copy, this.#lastReports(state).changes);
+    return copy;
+  }
+
   #schedule(withinMs: number): void {
     const delayMs = this.#isDiskFull ? DISK_FULL_RETRY_MS : withinMs;
     const dueMs = this.#clock.bootMs() + delayMs;
@@ -93,11 +103,11 @@ export class ReportBatcher {
     this.#tasks.clear();
     this.#removedTasks.clear();
     this.#facts.clear();
+    const reports = (state: State): CommitRequest =>
+      applyReports(state, addTaskStatuses, removedTasks, facts, this.#clock.nowMs());
+    this.#lastReports = reports;
     return this.#queue
-      .commit((state) => ({
-        ...applyReports(state, addTaskStatuses, removedTasks, facts, this.#clock.nowMs()),
-        result: undefined,
-      }))
+      .commit((state) => ({ ...reports(state), result: undefined }))
       .then(() => void (this.#isDiskFull = false))
       .catch((error: unknown) => {
         const wasFull = this.#isDiskFull;

@@ -94,7 +94,7 @@ function downProblem(
       : `Check that the host runs and answers SSH. If it does, run systemctl start davit-agent on it. If it has a new address, run davit node update ${name} --address ADDRESS. If it is gone for good, run davit node confirm-dead ${name}.`;
   if (presence !== "silent" || !isFailoverSuspended) return { kind: "node_down", ...commonFields, remedy, presence };
   const effect =
-    "too many nodes are silent, so its tasks are not replaced. They may be down although they show as healthy";
+    "too many nodes are silent, so its tasks are not replaced. They may be down although their services count them as healthy";
   return {
     kind: "node_down",
     severity: "error",

@@ -218,6 +218,10 @@ export type ConfigPart = {
 /** The node may not read this config, or the config no longer exists. */
 export type ConfigUnavailable = { readonly type: "noConfig"; readonly config: string };
 
+/** Requests the images that stored service versions name. The agent sends this when its disk is nearly full. */
+export type KeptImagesRequest = { readonly type: "wantKeptImages" };
+export type KeptImagesFrame = { readonly type: "keptImages"; readonly images: readonly string[] };
+
 /** Announces a graceful close, for example because the coordinator is stopping. */
 export type ByeFrame = { readonly type: "bye"; readonly message: string };
 
@@ -235,6 +239,7 @@ export type AgentFrame =
   | ActivityFrame
   | LeavingFrame
   | ConfigRequest
+  | KeptImagesRequest
   | StoredStatePart;
 export type CoordinatorFrame =
   | OpenFrame
@@ -245,6 +250,7 @@ export type CoordinatorFrame =
   | RoutesFrame
   | ConfigPart
   | ConfigUnavailable
+  | KeptImagesFrame
   | MovingFrame
   | ByeFrame;
 export type Frame = AgentFrame | CoordinatorFrame;

@@ -22,6 +22,8 @@ const MESH: MeshRoutes = {
 class Mesh {
   readonly clock = new FakeClock();
   isBroken = false;
+  /** Simulates that another program deletes a routing rule. */
+  deleteRule = (): void => {};
   #programs = 0;
   readonly #part = new MeshController({
     run: () => {
@@ -37,7 +39,15 @@ class Mesh {
     isCoordinatorConnected: () => true,
     unitDirectory: "/nowhere",
     recheckIntervalMs: 25_000,
+    watchKernel: (onDeletion) => {
+      this.deleteRule = onDeletion;
+      return () => {};
+    },
   });
+
+  watch(onOutsideChange: () => void): void {
+    this.#part.watch(onOutsideChange);
+  }
 
   /** Applies a view. Returns true if the controller ran any program on the host. */
   async reconciles(mesh: MeshRoutes = MESH, node: NodeAssignment = NODE): Promise<boolean> {
@@ -72,4 +82,13 @@ test("a failed mesh reconciliation is retried on the next call", async () => {
   await expect(mesh.reconciles({ ...MESH, port: 51_821 })).rejects.toThrow("read the mesh's state");
   mesh.isBroken = false;
   expect(await mesh.reconciles()).toBe(true);
+});
+
+test("when another program deletes a routing rule, the agent reconciles the mesh at once", async () => {
+  const mesh = new Mesh();
+  let wakeUps = 0;
+  mesh.watch(() => wakeUps++);
+  await mesh.reconciles();
+  mesh.deleteRule();
+  expect([wakeUps, await mesh.reconciles(), await mesh.reconciles()]).toEqual([1, true, false]);
 });

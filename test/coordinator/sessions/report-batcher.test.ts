@@ -74,3 +74,14 @@ test("an event about a task still names the task and its service after the servi
     },
   ]);
 });
+
+test("while the coordinator's disk is full, users see the reports that it cannot save", async () => {
+  const [id, nodeId] = [asId<"task">("t1"), asId<"node">("n1")];
+  const state = emptyState();
+  state.task.set(id, { id, nodeId, serviceId: asId<"service">("s1"), slot: 1 } as never);
+  const { observations, clock, queue } = createObservations(state, () => new DiskFullError("the disk is full"));
+  observations.addTaskStatuses(nodeId, [{ ...status(id, 1), state: "failed" }], []);
+  await clock.advance(5_000);
+  expect(observations.withUnsavedReports(queue.state).taskStatus.get(id)?.state).toBe("failed");
+  expect(queue.state.taskStatus.size).toBe(0);
+});

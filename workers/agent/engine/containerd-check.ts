@@ -1,7 +1,8 @@
-// Detects a containerd that hangs. Docker then still answers its ping, but it cannot start or stop containers and does
-// not notice that they exit. Only a connection that stays unanswered counts as a failure: if the socket is unknown or
-// cannot be used, the check passes, because a false outage would move the node's tasks.
+// Detects a containerd that hangs or stays stopped. Docker then still answers its ping, but it cannot start or stop
+// containers and does not notice that they exit. If the socket is unknown or cannot be used for another reason, the
+// check passes, because a false outage would move the node's tasks.
 
+import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { createConnection } from "node:net";
 import { basename, isAbsolute } from "node:path";
@@ -16,6 +17,8 @@ const HTTP2_GREETING = Buffer.concat([
   Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0]),
 ]);
 
+type Greeting = "stopped" | "passed";
+
 export class ContainerdCheck {
   readonly #dockerSocketPath: string;
   readonly #timeoutMs: number;
@@ -23,20 +26,22 @@ export class ContainerdCheck {
    * Unanswered connections by socket path, which later checks reuse. New connections would fill the listen queue of a
    * hung containerd, and the resulting connection error would count as a passed check.
    */
-  readonly #unanswered = new Map<string, Promise<void>>();
+  readonly #unanswered = new Map<string, Promise<Greeting>>();
+  /** When the socket was first found without a listener (monotonic clock). Undefined while it has one. */
+  #stoppedSinceMs: number | undefined;
 
   constructor(dockerSocketPath: string, timeoutMs: number) {
     this.#dockerSocketPath = dockerSocketPath;
     this.#timeoutMs = timeoutMs;
   }
 
-  /** Throws if Docker's containerd does not answer in time. */
+  /** Throws if Docker's containerd does not answer in time, or has been stopped for longer than a restart takes. */
   async run(): Promise<void> {
     const socketPath = await findContainerdSocket(this.#dockerSocketPath);
     if (socketPath === undefined) return;
-    const answer = this.#unanswered.get(socketPath) ?? greet(socketPath).then(() => this.#forget(socketPath));
+    const answer = this.#unanswered.get(socketPath) ?? greet(socketPath).finally(() => this.#forget(socketPath));
     this.#unanswered.set(socketPath, answer);
-    await new Promise<void>((resolve, reject) => {
+    const greeting = await new Promise<Greeting>((resolve, reject) => {
       // The error kind is not "timeout", because users would then see a generic Docker timeout instead of this message.
       const fail = (): void =>
         reject(
@@ -46,8 +51,11 @@ export class ContainerdCheck {
           ),
         );
       const timer = setTimeout(fail, this.#timeoutMs);
-      void answer.then(() => resolve(clearTimeout(timer)));
+      void answer.finally(() => clearTimeout(timer)).then(resolve);
     });
+    this.#stoppedSinceMs = greeting === "stopped" ? (this.#stoppedSinceMs ?? performance.now()) : undefined;
+    if (this.#stoppedSinceMs !== undefined && performance.now() - this.#stoppedSinceMs >= this.#timeoutMs)
+      throw new EngineError("failed", "containerd is not running; run 'systemctl start containerd'");
   }
 
   #forget(socketPath: string): void {
@@ -67,7 +75,9 @@ async function findContainerdSocket(dockerSocketPath: string): Promise<string | 
   const option = words.lastIndexOf("--containerd");
   if (basename(program) !== "dockerd" || option === -1) return undefined;
   const socketPath = (words[option + 1] ?? "").replace(/^unix:\/\//, "");
-  return isAbsolute(socketPath) ? socketPath : undefined;
+  // A Docker in its own mount namespace may have a socket that the agent cannot see.
+  const isHidden = !existsSync(socketPath) && existsSync(`/proc/${pid.trim()}/root${socketPath}`);
+  return isAbsolute(socketPath) && !isHidden ? socketPath : undefined;
 }
 
 function readOrEmpty(path: string): Promise<string> {
@@ -75,13 +85,16 @@ function readOrEmpty(path: string): Promise<string> {
 }
 
 /** Resolves when the server sends something, or when the connection fails or closes. */
-function greet(socketPath: string): Promise<void> {
+function greet(socketPath: string): Promise<Greeting> {
   return new Promise((resolve) => {
     const socket = createConnection({ path: socketPath }, () => socket.write(HTTP2_GREETING));
     const finish = (): void => {
       socket.destroy();
-      resolve();
+      resolve("passed");
     };
+    socket.on("error", ({ code }: NodeJS.ErrnoException) => {
+      if (code === "ENOENT" || code === "ECONNREFUSED") resolve("stopped");
+    });
     // An unanswered connection must not keep a stopping agent alive.
     socket.on("data", finish).on("error", finish).on("close", finish).unref();
   });

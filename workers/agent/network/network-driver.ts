@@ -43,6 +43,8 @@ type NetworkDriverContext = {
 class NetworkDriver {
   readonly #context: NetworkDriverContext;
   readonly #loop: Loop;
+  /** The functions that end the controllers' watches. Undefined until the first view is applied. */
+  #watches: readonly (() => void)[] | undefined;
   #retryMs = FIRST_RETRY_MS;
   #appliedVersion: DocumentVersion | undefined;
   #readyTasks: ReadonlySet<TaskId> = new Set();
@@ -99,11 +101,13 @@ class NetworkDriver {
 
   stop(): void {
     this.#loop.stop();
+    for (const stopWatch of this.#watches ?? []) stopWatch();
   }
 
   async #run(): Promise<number> {
     const input = this.#context.input();
     if (input !== undefined) {
+      this.#watches ??= this.#context.controllers.flatMap((controller) => controller.watch?.(() => this.wake()) ?? []);
       if (await this.#applyAll(input)) this.#markApplied(input);
       this.#context.onPassFinished(input);
     }

@@ -41,6 +41,9 @@ export type TaskPlan = {
   readonly forget?: true;
 };
 
+/** A shorter pause is tolerated, because davit itself pauses containers for up to 10 s to sync a volume's replica. */
+const MAX_PAUSE_MS = 15_000;
+
 const SETTLED: TaskPlan = { operations: [], settled: true };
 
 /**
@@ -343,7 +346,33 @@ function planRunningContainer(
   );
   if (resize.operation !== undefined)
     return { run: resize.run, operations: [resize.operation], settled: false, ...probeOf(assignment, container) };
-  return planHealth(input, assignment, resize.run, container);
+  if (container.state === "paused") return planPaused(input, assignment, resize.run, container);
+  return planHealth(input, assignment, withoutPause(resize.run), container);
+}
+
+/**
+ * A container that stays paused is unhealthy, so it leaves load balancing. Only a failed health check stops it, because
+ * a user may have paused it to copy its data.
+ */
+function planPaused(
+  input: PlanInput,
+  assignment: TaskAssignment,
+  previousRun: TaskRun,
+  container: ObservedContainer,
+): TaskPlan {
+  const pausedAtMs = Math.min(previousRun.pausedAtMs ?? input.nowMs, input.nowMs);
+  const run = pausedAtMs === previousRun.pausedAtMs ? previousRun : { ...previousRun, pausedAtMs };
+  const plan = planHealth(input, assignment, run, container);
+  if (plan.operations.length > 0) return plan;
+  const deadlineMs = pausedAtMs + MAX_PAUSE_MS;
+  if (input.nowMs < deadlineMs) return { ...plan, run, wakeAtMs: deadlineMs };
+  const reason = `its container is paused: run docker unpause ${container.name} on its host`;
+  return { ...plan, run: advance(run, "running", input.nowMs, { healthy: false, reason }) };
+}
+
+function withoutPause(run: TaskRun): TaskRun {
+  const { pausedAtMs, ...rest } = run;
+  return pausedAtMs === undefined ? run : rest;
 }
 
 function planHealth(

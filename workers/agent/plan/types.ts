@@ -53,6 +53,8 @@ export type TaskRun = {
    * when the lease is renewed.
    */
   readonly unleased?: true;
+  /** When the agent first saw the container paused. Absent while it is not paused. */
+  readonly pausedAtMs?: number;
 };
 
 /** The details of an exited container that the planner needs to report the reason. */

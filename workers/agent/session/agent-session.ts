@@ -149,6 +149,8 @@ export class AgentSession implements OpenSession {
       case "config":
       case "noConfig":
         return this.#configs.handleFrame(frame);
+      case "keptImages":
+        return this.#shared.onKeptImages(frame.images);
       case "moving":
         return this.#shared.onTasksMoving(frame.tasks);
       case "bye":

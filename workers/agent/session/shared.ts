@@ -22,7 +22,10 @@ export interface OpenSession {
    * shutdown.
    */
   sendFrame(
-    frame: Extract<AgentFrame, { readonly type: "node" | "measured" | "applied" | "called" | "leaving" }>,
+    frame: Extract<
+      AgentFrame,
+      { readonly type: "node" | "measured" | "applied" | "called" | "leaving" | "wantKeptImages" }
+    >,
   ): void;
   /**
    * Fetches the contents of a config that an assigned task mounts. Rejects with a DavitError: `not_found` or
@@ -67,6 +70,8 @@ export interface SessionShared {
   onRoutesReceived(): void;
   /** Called during a host shutdown, with the number of tasks that are still moving to other nodes. */
   onTasksMoving(tasks: number): void;
+  /** Called with the coordinator's answer to "wantKeptImages". */
+  onKeptImages(images: readonly string[]): void;
   /** Sends the received and applied versions, if there are any. */
   sendProgress(): void;
 }

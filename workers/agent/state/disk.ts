@@ -5,6 +5,7 @@ import { renameSync, writeFileSync } from "node:fs";
 import { mkdir, open, readdir, readFile, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { FolderEntry } from "../../../src/core/model/folder-contents.ts";
+import { DiskReserve } from "./disk-reserve.ts";
 import { type FileOwnership, writeFolder } from "./write-folder.ts";
 
 export interface AgentDisk {
@@ -35,11 +36,16 @@ export interface AgentDisk {
   removeVolatile(name: string): Promise<void>;
 }
 
+export function diskReserveOf(stateDir: string): DiskReserve {
+  return new DiskReserve(join(stateDir, "reserve"));
+}
+
 /** Keeps durable files in `stateDir`, and volatile files in `runtimeDir` on tmpfs. */
 export function createAgentDisk(stateDir: string, runtimeDir: string): AgentDisk {
+  const reserve = diskReserveOf(stateDir);
   return {
     read: async (name) => (await readIfExists(join(stateDir, name)))?.toString("utf8"),
-    write: (name, text) => writeDurably(join(stateDir, name), text),
+    write: (name, text) => reserve.use(() => writeDurably(join(stateDir, name), text)),
     readBytes: (name) => readIfExists(join(stateDir, name)),
     writeBytes: (name, bytes, ownership) => writeDurably(join(stateDir, name), bytes, ownership),
     list: (directory) => listIfExists(join(stateDir, directory)),

@@ -1,8 +1,9 @@
 // Removes images that davit has used on this node and no longer needs: after a week, or sooner if the disk is nearly
-// full. Images of current tasks, and images that davit has never used, are kept. Images are also tracked by ID, because
-// an image becomes untagged when its tag moves to a newer image.
+// full and davit can fetch them again. Images of current tasks, and images that davit has never used, are kept. Images
+// are also tracked by ID, because an image becomes untagged when its tag moves to a newer image.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
+import { isClusterImage } from "../../../src/core/model/image.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
 import type { Log } from "../../../src/ports/log.ts";
@@ -10,29 +11,37 @@ import { Loop } from "../../../src/ports/loop.ts";
 import type { AgentCore } from "../agent-core.ts";
 import type { AgentDisk } from "../state/disk.ts";
 import { readState } from "../state/read-state.ts";
-import { diskBytes } from "../host/proc.ts";
+import type { Capacity } from "../host/resource-pressure.ts";
 
 const IMAGE_USAGE_FILE = "images.json";
+/** The IDs of the images that davit has pulled, as opposed to those that a user has built or loaded on the host. */
+const FETCHED_IMAGES_FILE = "fetched-images.json";
 const ID_PREFIX = "sha256:";
 const COLLECT_INTERVAL_MS = 3_600_000;
+/** The interval of the checks for new pulls and for a nearly full disk. Either makes a collection due. */
+const CHECK_INTERVAL_MS = 10_000;
+/** The time between collections while the disk stays nearly full. */
+const FULL_DISK_INTERVAL_MS = 60_000;
 /** How long an unused image is kept. Within this time, a rollback needs no pull. */
 export const KEEP_UNUSED_MS = 7 * 24 * 3_600_000;
-/** Above this disk usage, unused images are removed regardless of their age, least recently used first. */
-export const DISK_FULL_FRACTION = 0.85;
+/** Above this disk usage, images that davit fetched and no stored version names are removed regardless of their age. */
+const DISK_FULL_FRACTION = 0.85;
 
 /** Maps an image reference or ID ("sha256:…") to the wall clock time at which a task on this node last used it. */
 export type ImageLastUsed = Readonly<Record<string, number>>;
 
-/** Returns the references and IDs to remove, least recently used first. */
+/** Returns the references and IDs to remove, least recently used first. `expendableImages` are removed at any age. */
 export function planCollection(
   lastUsed: ImageLastUsed,
   neededImages: ReadonlySet<string>,
-  diskFraction: number,
+  expendableImages: ReadonlySet<string>,
   nowMs: number,
 ): readonly string[] {
-  const keepMs = diskFraction > DISK_FULL_FRACTION ? 0 : KEEP_UNUSED_MS;
   return Object.entries(lastUsed)
-    .filter(([reference, lastMs]) => !neededImages.has(reference) && nowMs - lastMs > keepMs)
+    .filter(
+      ([reference, lastMs]) =>
+        !neededImages.has(reference) && (expendableImages.has(reference) || nowMs - lastMs > KEEP_UNUSED_MS),
+    )
     .toSorted((a, b) => a[1] - b[1] || (a[0] < b[0] ? -1 : 1))
     .map(([reference]) => reference);
 }
@@ -43,53 +52,112 @@ export type CollectorContext = {
   readonly clock: Clock;
   readonly log: Log;
   readonly core: AgentCore;
-  readonly diskPath: () => string;
+  readonly diskSpace: () => Capacity;
 };
 
 export class ImageCollector {
   readonly #context: CollectorContext;
   readonly #loop: Loop;
+  /** The time of the last recorded pull of each reference. */
+  readonly #recordedPulls = new Map<string, number>();
+  /** When the last collection began (boot clock). */
+  #collectedAtMs: number;
 
   constructor(context: CollectorContext) {
     this.#context = context;
+    this.#collectedAtMs = context.clock.bootMs() - (COLLECT_INTERVAL_MS * 5) / 6;
     this.#loop = new Loop({
       clock: context.clock,
       run: async () => {
-        await this.collect();
-        return COLLECT_INTERVAL_MS;
+        if (this.#isDue()) await this.collect();
+        return CHECK_INTERVAL_MS;
       },
       onError: (error) => context.log.warn("cannot collect images", { reason: reasonOf(error) }),
-      retryMs: COLLECT_INTERVAL_MS,
+      retryMs: FULL_DISK_INTERVAL_MS,
     });
   }
 
   start(): void {
-    this.#loop.wakeIn(COLLECT_INTERVAL_MS / 6);
+    this.#loop.wakeIn(CHECK_INTERVAL_MS);
   }
 
   stop(): void {
     this.#loop.stop();
   }
 
+  #isDue(): boolean {
+    const intervalMs = this.#isDiskNearlyFull() ? FULL_DISK_INTERVAL_MS : COLLECT_INTERVAL_MS;
+    const isOverdue = this.#context.clock.bootMs() - this.#collectedAtMs >= intervalMs;
+    return !this.#context.core.isEngineDown && (isOverdue || this.#newPulls().length > 0);
+  }
+
+  #isDiskNearlyFull(): boolean {
+    const { free, total } = this.#context.diskSpace();
+    return 1 - free / total > DISK_FULL_FRACTION;
+  }
+
+  #newPulls(): readonly (readonly [reference: string, pulledAtMs: number])[] {
+    return [...this.#context.core.view.images].flatMap(([reference, fact]) => {
+      const pulledAtMs = fact.kind === "present" ? fact.pulledAtMs : undefined;
+      const isNew = pulledAtMs !== undefined && pulledAtMs !== this.#recordedPulls.get(reference);
+      return isNew ? [[reference, pulledAtMs] as const] : [];
+    });
+  }
+
+  /** Returns the stored IDs of fetched images together with those of new pulls. */
+  async #fetchedIds(): Promise<ReadonlySet<string>> {
+    const { engine, disk } = this.#context;
+    const ids = new Set(((await readState(disk, FETCHED_IMAGES_FILE)) ?? []) as readonly string[]);
+    for (const [reference, pulledAtMs] of this.#newPulls()) {
+      const image = await engine.inspectImage(reference);
+      // A failed pull also counts as done if the image is present. One that was built on the host has no digest.
+      if (image !== undefined && (image.digest !== undefined || isClusterImage(reference))) ids.add(image.id);
+      this.#recordedPulls.set(reference, pulledAtMs);
+    }
+    return ids;
+  }
+
+  /** Returns those of the images that davit fetched and that no stored version names. None without a coordinator. */
+  async #expendableImages(images: readonly string[], fetchedIds: ReadonlySet<string>): Promise<ReadonlySet<string>> {
+    const { engine, core } = this.#context;
+    const keptImages = await core.fetchKeptImages();
+    if (keptImages === undefined) return new Set();
+    const expendableIds = new Set(fetchedIds);
+    for (const reference of keptImages) expendableIds.delete((await engine.inspectImage(reference))?.id ?? "");
+    const expendable = new Set<string>();
+    for (const image of images)
+      if (expendableIds.has((await engine.inspectImage(image))?.id ?? "")) expendable.add(image);
+    return expendable;
+  }
+
+  #neededImages(): ReadonlySet<string> {
+    const { assignments, view } = this.#context.core;
+    const runningTasks = [...assignments.tasks.values()].filter(({ desired }) => desired === "running");
+    return new Set([
+      ...runningTasks.map(({ container }) => container.image),
+      ...view.containers.map(({ imageId }) => imageId),
+    ]);
+  }
+
   /** Records which images are in use, and removes those that have been unused for too long. */
   async collect(): Promise<void> {
-    const { engine, disk, clock, log, core, diskPath } = this.#context;
+    const { engine, disk, clock, log, core } = this.#context;
     const nowMs = clock.nowMs();
-    const neededImages = new Set(
-      [...core.assignments.tasks.values()]
-        .filter((assignment) => assignment.desired === "running")
-        .map((assignment) => assignment.container.image),
-    );
-    for (const { imageId } of core.view.containers) neededImages.add(imageId);
+    this.#collectedAtMs = clock.bootMs();
+    const fetchedIds = await this.#fetchedIds();
     const lastUsed: Record<string, number> = {
       ...((await readState(disk, IMAGE_USAGE_FILE)) as ImageLastUsed | undefined),
     };
     for (const id of core.view.imageIds) lastUsed[id] = nowMs;
     core.view.imageIds.clear();
     for (const reference of core.view.images.keys()) lastUsed[reference] ??= nowMs;
+    for (const id of fetchedIds) lastUsed[id] ??= nowMs;
+    const expendableImages = this.#isDiskNearlyFull()
+      ? await this.#expendableImages(Object.keys(lastUsed), fetchedIds)
+      : new Set<string>();
+    const neededImages = this.#neededImages();
     for (const reference of neededImages) lastUsed[reference] = nowMs;
-    const space = diskBytes(diskPath());
-    for (const reference of planCollection(lastUsed, neededImages, 1 - space.free / space.total, nowMs)) {
+    for (const reference of planCollection(lastUsed, neededImages, expendableImages, nowMs)) {
       try {
         if (reference.startsWith(ID_PREFIX) && (await hasTag(engine, reference))) continue;
         await engine.removeImage(reference);
@@ -101,6 +169,7 @@ export class ImageCollector {
       }
     }
     await disk.write(IMAGE_USAGE_FILE, JSON.stringify(lastUsed));
+    await disk.write(FETCHED_IMAGES_FILE, JSON.stringify([...fetchedIds].filter((id) => id in lastUsed)));
   }
 }
 

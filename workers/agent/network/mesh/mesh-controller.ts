@@ -38,6 +38,8 @@ export type MeshControllerDeps = {
   readonly unitDirectory: string;
   /** An unchanged mesh is checked again only after this time, because a check runs a dozen commands. */
   readonly recheckIntervalMs: number;
+  /** Watches for deletions of the mesh's rules and routes. Returns a function that ends the watch. */
+  readonly watchKernel?: (onDeletion: () => void) => () => void;
 };
 
 type MeshView = Pick<NetworkView, "mesh" | "node">;
@@ -60,6 +62,8 @@ export class MeshController implements NetworkController {
   #appliedRules: string | undefined;
   /** The view that was applied last, and when. */
   #lastApplied: (MeshView & { readonly appliedAtMs: number }) | undefined;
+  /** Set if a rule or route was deleted after the last reconcile began. */
+  #hasDeletion = false;
 
   constructor(deps: MeshControllerDeps) {
     this.#deps = deps;
@@ -70,10 +74,20 @@ export class MeshController implements NetworkController {
     const { clock, recheckIntervalMs } = this.#deps;
     const lastApplied = this.#lastApplied;
     const isRecent = lastApplied !== undefined && clock.bootMs() - lastApplied.appliedAtMs < recheckIntervalMs;
-    if (isRecent && deepEqual(lastApplied.mesh, mesh) && deepEqual(lastApplied.node, node)) return;
+    if (isRecent && !this.#hasDeletion && deepEqual(lastApplied.mesh, mesh) && deepEqual(lastApplied.node, node))
+      return;
+    this.#hasDeletion = false;
     this.#lastApplied = undefined;
     await this.#reconcile(mesh, node);
     this.#lastApplied = { mesh, node, appliedAtMs: clock.bootMs() };
+  }
+
+  watch(onOutsideChange: () => void): () => void {
+    const stop = this.#deps.watchKernel?.(() => {
+      this.#hasDeletion = true;
+      onOutsideChange();
+    });
+    return () => stop?.();
   }
 
   async #reconcile(mesh: MeshView["mesh"], node: MeshView["node"]): Promise<void> {

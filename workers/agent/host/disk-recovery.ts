@@ -1,0 +1,59 @@
+// Repairs what a full disk leaves behind, once the disk has room: it starts a Docker that systemd has given up on, and
+// refills the agent's disk reserve.
+
+import { reasonOf } from "../../../src/core/model/errors.ts";
+import type { Clock } from "../../../src/ports/clock.ts";
+import type { Log } from "../../../src/ports/log.ts";
+import { Loop } from "../../../src/ports/loop.ts";
+import { type HostCommand, mustRun } from "../network/run-command.ts";
+import type { DiskReserve } from "../state/disk-reserve.ts";
+import type { HostResources } from "./resource-pressure.ts";
+
+const CHECK_INTERVAL_MS = 10_000;
+/** Enough for Docker to start, and for the reserve. */
+const ROOM = { bytes: 32 * 1024 ** 2, inodes: 500 } as const;
+const ENGINE_UNITS = ["containerd.service", "docker.socket", "docker.service"] as const;
+/** The results of a unit that failed by itself. A unit that a user has stopped has "success" or "timeout". */
+const FAILED_RESULT_PATTERN = /^Result=(exit-code|resources|start-limit-hit|service-start-limit-hit)$/m;
+
+export type DiskRecoveryContext = {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly run: HostCommand;
+  readonly reserve: Pick<DiskReserve, "fill">;
+  readonly readResources: () => HostResources;
+  readonly isEngineDown: () => boolean;
+};
+
+/** Starts the checks. They end when the returned loop is stopped. */
+export function startDiskRecovery(context: DiskRecoveryContext): Loop {
+  const loop = new Loop({
+    clock: context.clock,
+    run: async () => {
+      if (hasRoom(context.readResources())) {
+        if (context.isEngineDown()) await startFailedEngine(context);
+        await context.reserve.fill();
+      }
+      return CHECK_INTERVAL_MS;
+    },
+    onError: (error) => context.log.warn("cannot recover from a full disk", { reason: reasonOf(error) }),
+    retryMs: CHECK_INTERVAL_MS,
+  });
+  loop.wake();
+  return loop;
+}
+
+function hasRoom({ fileSystems }: HostResources): boolean {
+  return fileSystems.every(
+    ({ bytes, inodes }) => bytes.free >= ROOM.bytes && (inodes.total === 0 || inodes.free >= ROOM.inodes),
+  );
+}
+
+async function startFailedEngine({ run, log }: DiskRecoveryContext): Promise<void> {
+  const { stdout } = await run(["systemctl", "show", "--property=ActiveState,Result", "docker.service"]);
+  if (!/^ActiveState=failed$/m.test(stdout) || !FAILED_RESULT_PATTERN.test(stdout)) return;
+  log.info("starting Docker, whose unit has failed");
+  // The exit code is ignored, because not every host has all of these units.
+  await run(["systemctl", "reset-failed", ...ENGINE_UNITS]);
+  await mustRun(run, "start Docker", ["systemctl", "start", "--no-block", "docker.service"]);
+}
