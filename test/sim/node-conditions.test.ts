@@ -17,11 +17,7 @@ const FAULTS: Readonly<Record<string, (host: Host, isActive: boolean) => void>> 
   disk: setDiskFull,
   memory: (host, isActive) => void (host.isMemoryLow = isActive),
   ingress: (host, isActive) => void (host.rules.isIngressPortTaken = isActive),
-  mesh: (host, isActive) => {
-    host.dropsMeshInput = isActive;
-    // Established connections would continue.
-    if (isActive) host.killAgent();
-  },
+  mesh: (host, isActive) => void (host.dropsMeshInput = isActive),
 };
 
 function start(nodes = 3): { readonly cluster: Cluster; readonly host: Host } {
@@ -87,7 +83,7 @@ test.each([2, 3])("no node of %i gets the condition mesh when a peer is off for 
 
 test("of two nodes, the one whose firewall drops input gets the condition mesh", () => {
   const { cluster, host } = start(2);
-  FAULTS["mesh"]?.(host, true);
+  host.dropsMeshInput = true;
   cluster.run(SETTLE_MS);
   expect(conditionsOf(cluster)).toEqual(["n2 mesh"]);
 });
@@ -106,6 +102,7 @@ test("a task that its node cannot create moves to another node", () => {
   deploy(cluster, { replicas: 1 });
   const home = killOnFullDisk(cluster);
   expect(hostsWithContainers(cluster).map((host) => host === home)).toEqual([false]);
+  expect([...cluster.state.taskStatus.values()][0]?.reason).toMatch(/^the node's disk is full/);
 });
 
 test("a task that its node cannot create stays if it writes to a folder of that host", () => {

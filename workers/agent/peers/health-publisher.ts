@@ -16,8 +16,10 @@ const MAX_RECONNECT_MS = 2_000;
 const MIN_REPORT_INTERVAL_MS = 50;
 /** A stream counts as dead after this many intervals without a response. */
 const TIMEOUT_INTERVALS = 6;
-/** A peer counts as unreachable after this time without a response. It covers several attempts to reconnect. */
-const UNREACHABLE_AFTER_MS = 10_000;
+/** A peer counts as unreachable when all new connections to it have failed for this long. */
+const UNREACHABLE_AFTER_MS = 5_000;
+/** The interval of test connections. A new firewall lets the established stream continue, so only these detect it. */
+const TEST_CONNECTION_INTERVAL_MS = 10_000;
 
 export type HealthPublisherContext = {
   readonly clock: Clock;
@@ -70,7 +72,7 @@ export class HealthPublisher {
     });
   }
 
-  /** The peers that have not responded for some time, sorted by ID. */
+  /** The peers that accept no new connections, sorted by ID. */
   get unreachablePeers(): readonly NodeId[] {
     return [...this.#connections].flatMap(([id, { connection }]) => (connection.isUnreachable ? [id] : [])).sort();
   }
@@ -103,7 +105,10 @@ class PeerConnection {
   #stream: PeerStream | undefined;
   #isAuthenticated = false;
   #isStopped = false;
-  #lastResponseMs: number;
+  #lastResponseMs = 0;
+  #dialedAtMs = 0;
+  #dialFailingSinceMs: number | undefined;
+  #isUnreachable = false;
   /** The number of reports that the peer has not acknowledged yet. */
   #unacknowledgedCount = 0;
   #reconnectDelayMs = FIRST_RECONNECT_MS;
@@ -112,16 +117,40 @@ class PeerConnection {
   constructor(context: HealthPublisherContext, peer: MeshNode) {
     this.#context = context;
     this.#peer = peer;
-    this.#lastResponseMs = context.clock.bootMs();
   }
 
   get isUnreachable(): boolean {
-    return this.#context.clock.bootMs() - this.#lastResponseMs > UNREACHABLE_AFTER_MS;
+    return this.#isUnreachable;
+  }
+
+  async #dial(): Promise<PeerStream> {
+    const { dial, clock } = this.#context;
+    this.#dialedAtMs = clock.bootMs();
+    try {
+      const stream = await dial(this.#peer.meshAddress);
+      this.#dialFailingSinceMs = undefined;
+      this.#isUnreachable = false;
+      return stream;
+    } catch (error) {
+      this.#dialFailingSinceMs ??= clock.bootMs();
+      this.#isUnreachable = clock.bootMs() - this.#dialFailingSinceMs >= UNREACHABLE_AFTER_MS;
+      throw error;
+    }
+  }
+
+  /** After a failure the test is repeated sooner, so that both the fault and its end are found quickly. */
+  #testConnectionWhenDue(): void {
+    const intervalMs = this.#dialFailingSinceMs === undefined ? TEST_CONNECTION_INTERVAL_MS : MAX_RECONNECT_MS;
+    if (this.#context.clock.bootMs() - this.#dialedAtMs < intervalMs) return;
+    this.#dial().then(
+      (stream) => stream.close("the connection test has ended"),
+      () => undefined,
+    );
   }
 
   open(): void {
-    const { dial, clock } = this.#context;
-    dial(this.#peer.meshAddress).then(
+    const { clock } = this.#context;
+    this.#dial().then(
       (stream) => {
         if (this.#isStopped) return stream.close("the agent is stopping");
         this.#stream = stream;
@@ -141,6 +170,7 @@ class PeerConnection {
     if (stream === undefined) return;
     if (clock.bootMs() - this.#lastResponseMs > intervalMs * TIMEOUT_INTERVALS)
       return stream.close("the peer does not answer");
+    this.#testConnectionWhenDue();
     const tasks = this.#isAuthenticated ? ready() : undefined;
     if (tasks === undefined) return;
     this.#unacknowledgedCount += 1;

@@ -43,7 +43,12 @@ export function applyOutcome(
   if (operation.kind === "start" && outcome.fault === "timeout")
     return advance(run, "starting", context.nowMs, { reason: outcome.reason });
   const reason = startFailureReason(outcome.fault, outcome.reason, assignment, context.nodeName, context.portOwner);
-  return endAttempt(run, assignment, { state: "rejected", reason, interrupted: false }, context.nowMs);
+  return endAttempt(
+    run,
+    assignment,
+    { state: "rejected", reason: withFullDiskFirst(reason), interrupted: false },
+    context.nowMs,
+  );
 }
 
 /**
@@ -72,6 +77,11 @@ function pullFailureReason(image: string, outcome: Extract<Outcome, { ok: false 
     case "registry_unreachable":
       return `image ${image} is not on ${nodeName}, and cannot be pulled: ${outcome.reason}`;
     default:
-      return outcome.reason;
+      return withFullDiskFirst(outcome.reason);
   }
+}
+
+/** Docker names a full disk at the end of a long message, where tables cut it off. */
+function withFullDiskFirst(reason: string): string {
+  return /no space left on device/i.test(reason) ? `the node's disk is full: ${reason}` : reason;
 }
