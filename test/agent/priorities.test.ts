@@ -3,6 +3,7 @@
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { expect, onTestFinished, test } from "vitest";
+import { PRIORITY_FILE } from "../../src/ssh/paths.ts";
 import { applyPriorities } from "../../workers/agent/host/priorities.ts";
 import type { HostCommand } from "../../workers/agent/network/run-command.ts";
 
@@ -17,7 +18,7 @@ test("the agent, the coordinator and their SSH connection get priority, and syst
   await applyPriorities(run, directory);
   await applyPriorities(run, directory);
   expect(reloads).toBe(1);
-  const dropIn = (unit: string): string => readFileSync(`${directory}/${unit}.d/10-davit-priority.conf`, "utf8");
+  const dropIn = (unit: string): string => readFileSync(`${directory}/${unit}.d/${PRIORITY_FILE}`, "utf8");
   for (const unit of ["davit-agent.service", "davit.service", "ssh.service", "sshd.service", "user-997.slice"])
     expect(dropIn(unit)).toMatch(/CPUWeight=500\nIOWeight=500\nMemoryLow=\d+M/);
   for (const parent of ["system.slice", "user.slice"]) expect(dropIn(parent)).toContain("MemoryLow=");

@@ -3,8 +3,10 @@
 // user ID that this host chose. systemd converts the weights for cgroup v1, which has no memory protection.
 
 import { chmod, mkdir, readFile, rename, writeFile } from "node:fs/promises";
-import { PRIORITY_FILE, UNIT, USER } from "../../../src/ssh/paths.ts";
 import { type HostCommand, mustRun } from "../network/run-command.ts";
+
+/** The removal script deletes the drop-ins by this name, which src/ssh/paths.ts has too. */
+const PRIORITY_FILE = "10-davit-priority.conf";
 
 /**
  * A container has the weight 100. A higher weight would slow containers down too much during volume backups and moves,
@@ -16,7 +18,7 @@ const WEIGHTS = "CPUWeight=500\nIOWeight=500";
 function prioritySettings(userId: string): Readonly<Record<string, string>> {
   const sshServer = `[Service]\n${WEIGHTS}\nMemoryLow=16M`;
   return {
-    [UNIT]: `[Service]\n${WEIGHTS}\nMemoryLow=128M`,
+    "davit-agent.service": `[Service]\n${WEIGHTS}\nMemoryLow=128M`,
     // An upgrade keeps the coordinator's unit file, so units of earlier versions get the first two settings here.
     "davit.service": `[Unit]\nStartLimitIntervalSec=0\n[Service]\nOOMScoreAdjust=-800\n${WEIGHTS}\nMemoryLow=192M`,
     "ssh.service": sshServer,
@@ -31,7 +33,7 @@ function prioritySettings(userId: string): Readonly<Record<string, string>> {
 /** Writes the drop-ins that differ, and applies them to the running units. */
 export async function applyPriorities(run: HostCommand, unitDirectory: string): Promise<void> {
   const action = "set davit's priority";
-  const userId = (await mustRun(run, action, ["id", "-u", USER])).trim();
+  const userId = (await mustRun(run, action, ["id", "-u", "davit"])).trim();
   let hasChanged = false;
   for (const [unit, settings] of Object.entries(prioritySettings(userId))) {
     const path = `${unitDirectory}/${unit}.d/${PRIORITY_FILE}`;
