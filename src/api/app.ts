@@ -29,6 +29,7 @@ import { serviceHandlers } from "./services.ts";
 import { stackHandlers } from "./stacks.ts";
 import { statusHandlers } from "./status.ts";
 import { systemHandlers } from "./system.ts";
+import { taskStreamHandlers } from "./task-streams.ts";
 import { taskHandlers } from "./tasks.ts";
 import { usageHandlers } from "./usage.ts";
 import { ViewCache } from "./view-cache.ts";
@@ -87,6 +88,7 @@ function createHandlers(deps: ApiDependencies): Handlers<Contract> {
     ...jobHandlers(deps),
     ...rolloutHandlers(deps),
     ...taskHandlers(deps),
+    ...taskStreamHandlers(deps),
     ...stackHandlers(deps),
     ...accessHandlers(deps),
     ...ingressHandlers(deps),

@@ -18,6 +18,7 @@ import type { BackupSource, Snapshot } from "../core/model/volume-backup.ts";
 import type { ImportedArchive } from "../core/protocol/volume-transfer-calls.ts";
 import type { VolumeTransfer } from "../core/model/volume-transfer.ts";
 import type { World } from "../core/model/world.ts";
+import type { TaskStreamRequest } from "../core/protocol/task-streams.ts";
 import type { UsageBackend } from "./usage-backend.ts";
 import type { BlobStore } from "../images/blob-store.ts";
 
@@ -51,6 +52,7 @@ export type TaskExecOptions = {
   readonly rows?: number;
   readonly user?: string;
   readonly workingDir?: string;
+  readonly env?: Readonly<Record<string, string>>;
 };
 
 export type NodeRemovalOptions = { readonly force: boolean; readonly volumes: boolean };
@@ -146,6 +148,8 @@ export interface Backend {
    * length, payload.
    */
   openExec(id: TaskId, options: TaskExecOptions): Promise<Duplex>;
+  /** Like `openExec`, for `davit run`, `cp` and `port-forward`. */
+  openTaskStream(id: TaskId, request: TaskStreamRequest): Promise<Duplex>;
   /** Returns the stored and observed state of a node's agent, as JSON. */
   nodeState(id: NodeId): Promise<unknown>;
   /**

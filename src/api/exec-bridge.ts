@@ -2,10 +2,18 @@
 // is limited in both directions, and closing one side closes the other.
 
 import type { Duplex } from "node:stream";
+import { z } from "@hono/zod-openapi";
 import type { ServerWebSocket } from "bun";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { Node } from "../core/model/records.ts";
-import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "../core/protocol/exec-frames.ts";
+import {
+  ACK_HEADER,
+  encodeExecError,
+  encodeExecFrame,
+  EXEC_FRAME,
+  type ExecFrame,
+  ExecFrameDecoder,
+} from "../core/protocol/exec-frames.ts";
 import type { Actor, ApiContext } from "./context.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import type { SocketHandlers } from "./websocket.ts";
@@ -19,6 +27,8 @@ const MAX_INPUT_BYTES = 16 * 1024 * 1024;
 const GUARANTEED_INPUT_BYTES = 64 * 1024;
 /** If more output than this is buffered for the user, the agent's stream is paused until the buffer drains. */
 const MAX_OUTPUT_BYTES = 1024 * 1024;
+/** Maximum number of arguments of a command. */
+const MAX_ARGUMENTS = 1_000;
 /** WebSocket close codes: normal closure and internal server error. */
 const CLOSE_NORMAL = 1000;
 const CLOSE_FAILED = 1011;
@@ -29,6 +39,8 @@ export type ExecContext = {
   readonly c: ApiContext;
   /** The node that runs the task. */
   readonly node: Node | undefined;
+  /** Encodes a frame of the agent for the user. By default it is unchanged. */
+  readonly encodeFrame?: (frame: ExecFrame) => Uint8Array;
 };
 
 /**
@@ -36,7 +48,7 @@ export type ExecContext = {
  * still be returned as a plain HTTP error.
  */
 export async function bridgeExec(
-  { deps, actor, c, node }: ExecContext,
+  { deps, actor, c, node, encodeFrame = ({ type, payload }) => encodeExecFrame(type, payload) }: ExecContext,
   open: () => Promise<Duplex>,
 ): Promise<Response> {
   let stream: Duplex | undefined;
@@ -53,7 +65,14 @@ export async function bridgeExec(
     if (
       !c.env.upgrade(
         c.req.raw,
-        createSocketHandlers({ stream, release, tokenInvalidated: tokenInvalidated.promise, isOverCallerLimit }),
+        createSocketHandlers({
+          stream,
+          release,
+          tokenInvalidated: tokenInvalidated.promise,
+          isOverCallerLimit,
+          encodeFrame,
+          sendsAcks: c.req.header(ACK_HEADER) !== undefined,
+        }),
       )
     )
       throw new DavitError("invalid_input", "exec: the connection could not become a websocket");
@@ -73,24 +92,32 @@ type Bridge = {
   readonly tokenInvalidated: Promise<DavitError>;
   /** Whether the caller's streams together exceed their buffer limit. */
   readonly isOverCallerLimit: () => boolean;
+  readonly encodeFrame: (frame: ExecFrame) => Uint8Array;
+  readonly sendsAcks: boolean;
 };
 
-function createSocketHandlers({ stream, release, tokenInvalidated, isOverCallerLimit }: Bridge): SocketHandlers {
+function createSocketHandlers(bridge: Bridge): SocketHandlers {
+  const { stream, release, tokenInvalidated, isOverCallerLimit, encodeFrame, sendsAcks } = bridge;
   const decoder = new ExecFrameDecoder();
   let isClosed = false;
+  let forwardedBytes = 0;
+  const acknowledge = (socket: ServerWebSocket<SocketHandlers>, byteCount: number): void => {
+    forwardedBytes += byteCount;
+    if (sendsAcks && !isClosed) socket.send(encodeExecFrame(EXEC_FRAME.ack, Buffer.from(String(forwardedBytes))));
+  };
   const end = (socket: ServerWebSocket<SocketHandlers>, failure?: string): void => {
     if (isClosed) return;
     isClosed = true;
-    if (failure !== undefined)
-      socket.send(encodeExecFrame(EXEC_FRAME.error, Buffer.from(JSON.stringify({ message: failure }))));
+    if (failure !== undefined) socket.send(encodeExecError(failure));
     socket.close(failure === undefined ? CLOSE_NORMAL : CLOSE_FAILED);
     stream.destroy();
   };
   return {
     open: (socket) => {
+      acknowledge(socket, 0);
       stream.on("data", (chunk: Buffer) => {
         try {
-          for (const frame of decoder.push(chunk)) socket.send(encodeExecFrame(frame.type, frame.payload));
+          for (const frame of decoder.push(chunk)) socket.send(encodeFrame(frame));
         } catch (error) {
           end(socket, reasonOf(error));
         }
@@ -104,7 +131,7 @@ function createSocketHandlers({ stream, release, tokenInvalidated, isOverCallerL
     },
     message: (socket, bytes) => {
       if (isClosed) return;
-      stream.write(bytes);
+      stream.write(bytes, () => acknowledge(socket, bytes.length));
       const { writableLength: bufferedBytes } = stream;
       if (bufferedBytes > MAX_INPUT_BYTES || (bufferedBytes > GUARANTEED_INPUT_BYTES && isOverCallerLimit()))
         end(socket, "the command does not read its input");
@@ -116,4 +143,35 @@ function createSocketHandlers({ stream, release, tokenInvalidated, isOverCallerL
       stream.destroy();
     },
   };
+}
+
+export function requireWebSocket(c: ApiContext): void {
+  if (c.req.header("upgrade")?.toLowerCase() !== "websocket")
+    throw new DavitError("invalid_input", "exec: this needs a websocket");
+}
+
+export function parseArgv(text: string): readonly string[] {
+  const value = parseJson(text);
+  if (
+    Array.isArray(value) &&
+    value.length > 0 &&
+    value.length <= MAX_ARGUMENTS &&
+    value.every((item) => typeof item === "string")
+  )
+    return value;
+  throw new DavitError("invalid_input", `exec: argv must be a JSON list of 1 to ${MAX_ARGUMENTS} texts`);
+}
+
+export function parseEnv(text: string): Readonly<Record<string, string>> {
+  const result = z.record(z.string().regex(/^[^=\0]+$/), z.string()).safeParse(parseJson(text));
+  if (result.success) return result.data;
+  throw new DavitError("invalid_input", "exec: env must be a JSON object of variable names and texts");
+}
+
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
 }

@@ -77,7 +77,10 @@ function authorizeJob(deps: ApiDependencies, actor: Actor, action: string, ref: 
 /** Returns all jobs, sorted by name. */
 export function jobViews(world: World, stack?: string): readonly JobView[] {
   return [...world.state.service.values()]
-    .filter((service) => isJobMode(service.mode) && (stack === undefined || service.stack === stack))
+    .filter(
+      (service) =>
+        isJobMode(service.mode) && service.oneOffOf === undefined && (stack === undefined || service.stack === stack),
+    )
     .sort((a, b) => (a.name < b.name ? -1 : 1))
     .map((service) => jobView(world, service));
 }

@@ -90,9 +90,8 @@ function readHandlers(deps: ApiDependencies) {
       const ids = services?.split(",").map((ref) => findService(deps, ref).id);
       return logStream(deps, actor, query, ({ serviceId }) => {
         const service = backend.world().state.service.get(serviceId);
-        return (
-          service !== undefined && service.stack === (stack ?? service.stack) && (ids?.includes(serviceId) ?? true)
-        );
+        if (service === undefined || service.oneOffOf !== undefined) return false;
+        return service.stack === (stack ?? service.stack) && (ids?.includes(serviceId) ?? true);
       });
     },
     "GET /v1/services/{ref}/logs": ({ params, query, actor }) => {
@@ -331,7 +330,7 @@ export function serviceViews(world: World, nowMs: number, stack?: string): reado
   const usage = lazyUsage(world);
   const tasks = tasksByService(world);
   return [...world.state.service.values()]
-    .filter((service) => stack === undefined || service.stack === stack)
+    .filter((service) => service.oneOffOf === undefined && (stack === undefined || service.stack === stack))
     .sort((a, b) => (a.name < b.name ? -1 : 1))
     .map((service) => serviceView(world, nowMs, summarizeService(world, service, tasks.get(service.id) ?? []), usage));
 }

@@ -1,6 +1,7 @@
 // Handles the API endpoints for tasks and builds their views. A task's view combines its assignment with the status
 // that its agent reported.
 
+import { nodesWithoutOneOffs } from "../core/commands/one-off.ts";
 import { rebalance } from "../core/commands/rebalance.ts";
 import { findByNameOrId, resolveService, resolveTask } from "../core/commands/resolve.ts";
 import { engineCondition, isLost, nodesBehind } from "../core/facts/nodes.ts";
@@ -11,14 +12,11 @@ import type { TaskView } from "../contract/tasks.ts";
 import { versionKey, type World } from "../core/model/world.ts";
 import type { TaskExecOptions } from "./backend.ts";
 import { type Handlers, mutate, writeAuditEntry, requireStackAccess } from "./bind.ts";
-import { bridgeExec } from "./exec-bridge.ts";
+import { bridgeExec, parseArgv, parseEnv, requireWebSocket } from "./exec-bridge.ts";
 import { logStream } from "./log-stream.ts";
 import type * as contract from "../contract/tasks.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { iso, optionalField } from "./view-helpers.ts";
-
-/** Maximum number of arguments of an exec command. */
-const MAX_ARGUMENTS = 1_000;
 
 export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -50,16 +48,20 @@ export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
       const task = findTask(params.ref);
       const view = taskView(backend.world(), task);
       requireStackAccess(deps, actor, "task.exec", view.stack);
-      if (c.req.header("upgrade")?.toLowerCase() !== "websocket")
-        throw new DavitError("invalid_input", "exec: this needs a websocket");
-      const { argv: _argv, workdir, ...rest } = query;
+      requireWebSocket(c);
+      const { argv: _argv, workdir, env, ...rest } = query;
       const argv = parseArgv(query.argv);
       const options: TaskExecOptions = {
         ...rest,
         argv,
         tty: query.tty ?? false,
         ...(workdir === undefined ? {} : { workingDir: workdir }),
+        ...(env === undefined ? {} : { env: parseEnv(env) }),
       };
+      if (env !== undefined && nodesWithoutOneOffs(backend.world().state).some(({ id }) => id === task.nodeId))
+        throw new DavitError("not_supported", `the agent of ${view.node} is too old to set variables for a command`, {
+          hint: "run davit upgrade, or start the command with env NAME=value",
+        });
       await writeAuditEntry(deps, actor, "task.exec", view.name, `runs ${argv[0] ?? ""} on ${view.node ?? "no node"}`);
       const node = task.nodeId === undefined ? undefined : backend.world().state.node.get(task.nodeId);
       return await bridgeExec({ deps, actor, c, node }, () => backend.openExec(task.id, options));
@@ -72,23 +74,6 @@ export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
       return { dryRun: false, revision, ...result };
     },
   };
-}
-
-function parseArgv(text: string): readonly string[] {
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    value = undefined;
-  }
-  if (
-    Array.isArray(value) &&
-    value.length > 0 &&
-    value.length <= MAX_ARGUMENTS &&
-    value.every((item) => typeof item === "string")
-  )
-    return value;
-  throw new DavitError("invalid_input", `exec: argv must be a JSON list of 1 to ${MAX_ARGUMENTS} texts`);
 }
 
 /**

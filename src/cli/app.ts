@@ -15,8 +15,11 @@ import { IMAGE_COMMANDS } from "./image/commands.ts";
 import { INGRESS_COMMANDS } from "./ingress.ts";
 import { JOB_COMMANDS } from "./job.ts";
 import { NODE_COMMANDS } from "./node/commands.ts";
+import { cp } from "./project/cp.ts";
+import { exec, run } from "./project/exec.ts";
 import { down, restart, start, stop } from "./project/lifecycle.ts";
 import { logs } from "./project/logs.ts";
+import { portForward } from "./project/port-forward.ts";
 import { ps } from "./project/ps.ts";
 import { REGISTRY_COMMANDS } from "./registry.ts";
 import { renderError, renderErrorAsJson } from "./render/error.ts";
@@ -86,6 +89,10 @@ function rootRoutes() {
       status,
       ps,
       logs,
+      exec,
+      run,
+      cp,
+      portForward,
       restart,
       stop,
       start,

@@ -8,7 +8,7 @@ import type { LogLine, LogMessage, LogNote } from "../contract/tasks.ts";
 import type { VolumeView } from "../contract/volumes.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { validateTarStream } from "../core/protocol/tar-validation.ts";
-import { openExec } from "./exec.ts";
+import { commandParameters, openExec } from "./exec.ts";
 import { readEvents, type ServerEvent } from "./sse.ts";
 import {
   type ApiRequest,
@@ -51,7 +51,11 @@ export function createClient(target: ClientTarget, options: ClientOptions = {}):
     const request = { method: method as ApiRequest["method"], path: pathOf(pattern, rest), headers, ...timeout };
     return transport.json(body === undefined ? request : { ...request, body }) as Promise<ResponseOf<typeof route>>;
   };
-  return Object.assign(callRoute, { ...streamMethods(transport), ...hostMethods(transport) });
+  return Object.assign(callRoute, {
+    ...streamMethods(transport),
+    ...hostMethods(transport),
+    ...containerMethods(transport),
+  });
 }
 
 /**
@@ -101,6 +105,18 @@ function hostMethods(transport: Transport) {
   } satisfies Partial<DavitClient>;
 }
 
+function containerMethods(transport: Transport) {
+  return {
+    exec: (ref, query) =>
+      openExec(transport, pathOf("/v1/tasks/{ref}/exec", { ref, ...commandParameters(query) }), "exec"),
+    runOneOff: (ref, query, errorPrefix) =>
+      openExec(transport, pathOf("/v1/services/{ref}/run", { ref, ...commandParameters(query) }), errorPrefix),
+    copyFiles: (ref, query, errorPrefix) =>
+      openExec(transport, pathOf("/v1/tasks/{ref}/files", { ref, ...query }), errorPrefix),
+    connect: (ref, port) => openExec(transport, pathOf("/v1/tasks/{ref}/connect", { ref, port }), `port ${port}`),
+  } satisfies Partial<DavitClient>;
+}
+
 function streamMethods(transport: Transport) {
   const logsOf =
     (pattern: string) =>
@@ -126,7 +142,6 @@ function streamMethods(transport: Transport) {
     taskLogs: logsOf("/v1/tasks/{ref}/logs"),
     follow: (route, input, signal) =>
       openEventStream(transport, { method: "GET", path: pathOf(route.slice("GET ".length), input), signal }),
-    exec: (ref, query) => openExec(transport, ref, query),
     progress: (serviceIds, options = {}, signal) =>
       progress(transport, serviceIds, options.waitMonitor ?? false, signal),
     events: (options = {}, signal) => events(transport, options, signal),

@@ -1,7 +1,7 @@
-// Runs a command in a task's container. Input and output travel as exec frames over a WebSocket.
+// Opens streams to containers: commands, one-off containers, copies of files, and TCP connections. Input and output travel as exec frames over a WebSocket.
 
 import { DavitError } from "../core/model/errors.ts";
-import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "../core/protocol/exec-frames.ts";
+import { ACK_HEADER, encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "../core/protocol/exec-frames.ts";
 import type { Transport } from "./transport.ts";
 import { openWebSocket, upgradeHeaders } from "./websocket.ts";
 
@@ -12,11 +12,20 @@ export type ExecQuery = {
   readonly rows?: number;
   readonly user?: string;
   readonly workingDir?: string;
+  readonly env?: Readonly<Record<string, string>>;
+};
+
+/** Without `argv`, the container runs the service's command. */
+export type OneOffQuery = Omit<ExecQuery, "argv"> & {
+  readonly argv?: readonly string[];
+  readonly entrypoint?: readonly string[];
 };
 
 /** A command running in a task's container. */
 export interface ExecStream {
   write(bytes: Uint8Array): void;
+  /** Sends the input no faster than the command reads it, then closes it. Stops early if the command exits. */
+  writeAll(input: AsyncIterable<Uint8Array>): Promise<void>;
   /** Closes the command's standard input. */
   end(): void;
   resize(cols: number, rows: number): void;
@@ -25,6 +34,10 @@ export interface ExecStream {
    * then.
    */
   onOutput(receive: (stream: "stdout" | "stderr", bytes: Uint8Array) => void): void;
+  /** Holds back the output while its reader is slow. */
+  setOutputPaused(isPaused: boolean): void;
+  /** Resolves when a one-off container has started. Never resolves for other streams. */
+  readonly started: Promise<void>;
   /** Resolves with the exit code after all output. Rejects with DavitError if the stream breaks first. */
   readonly exited: Promise<number>;
   close(): void;
@@ -33,23 +46,27 @@ export interface ExecStream {
 /** Large writes are split into frames of this size. */
 const CHUNK_BYTES = 64 * 1024;
 
-/** Opens the exec stream. Rejects with DavitError if the server refuses it. */
-export async function openExec(transport: Transport, ref: string, query: ExecQuery): Promise<ExecStream> {
-  const { argv, tty, cols, rows, user, workingDir } = query;
-  const entries = Object.entries({
-    argv: JSON.stringify(argv),
+/** The limit for input that the coordinator has not passed on yet. It is well below the coordinator's own limit. */
+const INPUT_WINDOW_BYTES = 2 * 1024 * 1024;
+
+/** Returns the query parameters of the exec and run endpoints. */
+export function commandParameters({ argv, entrypoint, env, tty, workingDir, ...rest }: OneOffQuery) {
+  const json = (value: unknown): string | undefined => (value === undefined ? undefined : JSON.stringify(value));
+  return {
+    ...rest,
+    argv: json(argv),
+    entrypoint: json(entrypoint),
+    env: json(env),
     tty: tty ? "1" : "0",
-    cols,
-    rows,
-    user,
     workdir: workingDir,
-  });
-  const parameters = new URLSearchParams(
-    entries.flatMap(([name, value]): [string, string][] => (value === undefined ? [] : [[name, String(value)]])),
-  );
-  const path = `/v1/tasks/${encodeURIComponent(ref)}/exec?${parameters.toString()}`;
-  const { socket, head } = await transport.upgrade({ method: "GET", path, headers: upgradeHeaders() });
-  const output = new ExecOutput();
+  };
+}
+
+/** Rejects with DavitError if the server refuses the stream. Messages of later errors start with `errorPrefix`. */
+export async function openExec(transport: Transport, path: string, errorPrefix: string): Promise<ExecStream> {
+  const headers = { ...upgradeHeaders(), [ACK_HEADER]: "1" };
+  const { socket, head } = await transport.upgrade({ method: "GET", path, headers });
+  const output = new ExecOutput(errorPrefix);
   const decoder = new ExecFrameDecoder();
   const websocket = openWebSocket(socket, head, {
     onMessage: (bytes) => {
@@ -57,14 +74,30 @@ export async function openExec(transport: Transport, ref: string, query: ExecQue
     },
     onClose: (reason) => output.handleClose(reason),
   });
+  let sentBytes = 0;
+  const send = (type: number, payload: Uint8Array): void => {
+    const frame = encodeExecFrame(type, payload);
+    sentBytes += frame.length;
+    websocket.send(frame);
+  };
+  const write = (bytes: Uint8Array): void => {
+    for (let offset = 0; offset < bytes.length; offset += CHUNK_BYTES)
+      send(EXEC_FRAME.stdin, bytes.subarray(offset, offset + CHUNK_BYTES));
+  };
+  const end = (): void => send(EXEC_FRAME.stdin, new Uint8Array());
   return {
-    write: (bytes) => {
-      for (let offset = 0; offset < bytes.length; offset += CHUNK_BYTES)
-        websocket.send(encodeExecFrame(EXEC_FRAME.stdin, bytes.subarray(offset, offset + CHUNK_BYTES)));
+    write,
+    writeAll: async (input) => {
+      for await (const bytes of input) {
+        write(bytes);
+        if (!(await output.waitForAck(sentBytes - INPUT_WINDOW_BYTES))) return;
+      }
+      end();
     },
-    end: () => websocket.send(encodeExecFrame(EXEC_FRAME.stdin, new Uint8Array())),
-    resize: (columns, lines) =>
-      websocket.send(encodeExecFrame(EXEC_FRAME.resize, encodeJson({ cols: columns, rows: lines }))),
+    end,
+    resize: (columns, lines) => send(EXEC_FRAME.resize, encodeJson({ cols: columns, rows: lines })),
+    setOutputPaused: (isPaused) => void (isPaused ? socket.pause() : socket.resume()),
+    started: output.started.promise,
     onOutput: (receive) => output.onOutput(receive),
     exited: output.exited,
     close: () => websocket.close(),
@@ -84,8 +117,15 @@ class ExecOutput {
   #rejectExit: (error: DavitError) => void = () => undefined;
   #listener: OutputListener | undefined;
   #buffered: Parameters<OutputListener>[] = [];
+  readonly started = Promise.withResolvers<void>();
+  readonly #errorPrefix: string;
+  /** Undefined until the first `ack` frame. Older coordinators send none. */
+  #ackedBytes: number | undefined;
+  #onAck: () => void = () => undefined;
+  #isClosed = false;
 
-  constructor() {
+  constructor(errorPrefix: string) {
+    this.#errorPrefix = errorPrefix;
     this.exited = new Promise<number>((resolve, reject) => {
       this.#resolveExit = resolve;
       this.#rejectExit = reject;
@@ -99,18 +139,30 @@ class ExecOutput {
     for (const [stream, bytes] of this.#buffered.splice(0)) receive(stream, bytes);
   }
 
+  /** Resolves when this many bytes are acknowledged. Returns false if the connection has closed. */
+  async waitForAck(totalBytes: number): Promise<boolean> {
+    while (!this.#isClosed && (this.#ackedBytes ?? Infinity) < totalBytes)
+      await new Promise<void>((resolve) => (this.#onAck = resolve));
+    return !this.#isClosed;
+  }
+
   receive(type: number, payload: Uint8Array): void {
     if (type === EXEC_FRAME.stdout || type === EXEC_FRAME.stderr) {
       const stream = type === EXEC_FRAME.stdout ? "stdout" : "stderr";
       if (this.#listener === undefined) this.#buffered.push([stream, payload]);
       else this.#listener(stream, payload);
+    } else if (type === EXEC_FRAME.ack) {
+      this.#ackedBytes = Number(new TextDecoder().decode(payload));
+      this.#onAck();
+    } else if (type === EXEC_FRAME.started) {
+      this.started.resolve();
     } else if (type === EXEC_FRAME.exit) {
       this.#resolveExit((JSON.parse(new TextDecoder().decode(payload)) as { readonly exitCode: number }).exitCode);
     } else if (type === EXEC_FRAME.error) {
       this.#rejectExit(
         new DavitError(
           "engine_failed",
-          `exec: ${(JSON.parse(new TextDecoder().decode(payload)) as { readonly message: string }).message}`,
+          `${this.#errorPrefix}: ${(JSON.parse(new TextDecoder().decode(payload)) as { readonly message: string }).message}`,
         ),
       );
     }
@@ -118,12 +170,14 @@ class ExecOutput {
 
   /** Rejects `exited`, unless an exit or error frame has already settled it. */
   handleClose(reason: string): void {
+    this.#isClosed = true;
+    this.#onAck();
     this.#rejectExit(
       new DavitError(
         "unavailable",
         `the connection closed before the command finished${reason === "" ? "" : `: ${reason}`}`,
         {
-          hint: "the command may still run in the container",
+          hint: "a command of davit exec may still run in its container; davit ps shows the containers",
         },
       ),
     );

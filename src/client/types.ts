@@ -5,7 +5,7 @@ import type { JoinProgress, JoinRequest, NodeUpgradeRequest, NodeView } from "..
 import type { EventView, ProgressView } from "../contract/system.ts";
 import type { LogMessage } from "../contract/tasks.ts";
 import type { VolumeView } from "../contract/volumes.ts";
-import type { ExecQuery, ExecStream } from "./exec.ts";
+import type { ExecQuery, ExecStream, OneOffQuery } from "./exec.ts";
 import type { ServerEvent } from "./sse.ts";
 
 export type LogQuery = {
@@ -83,6 +83,16 @@ export interface DavitClient extends CallRoute {
     signal?: AbortSignal,
   ): AsyncIterable<ServerEvent>;
   exec(ref: string, query: ExecQuery): Promise<ExecStream>;
+  /** Runs a one-off container of a service. The messages of the stream's errors start with `errorPrefix`. */
+  runOneOff(ref: string, query: OneOffQuery, errorPrefix: string): Promise<ExecStream>;
+  /** Streams a tar archive from a path in a task's container, or into a directory there. */
+  copyFiles(
+    ref: string,
+    query: { readonly path: string; readonly direction: "download" | "upload" },
+    errorPrefix: string,
+  ): Promise<ExecStream>;
+  /** Opens a TCP connection to a port of a task's container. */
+  connect(ref: string, port: number): Promise<ExecStream>;
   /**
    * Yields the progress of the services on each change, until all are done. It takes ids, so that removed services can
    * be followed too.

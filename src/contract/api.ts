@@ -15,6 +15,7 @@ import * as services from "./services.ts";
 import * as stacks from "./stacks.ts";
 import * as status from "./status.ts";
 import * as system from "./system.ts";
+import * as taskStreams from "./task-streams.ts";
 import * as tasks from "./tasks.ts";
 import * as usage from "./usage.ts";
 import * as volumes from "./volumes.ts";
@@ -28,6 +29,7 @@ const CONTRACT = {
   ...jobs,
   ...rollouts,
   ...tasks,
+  ...taskStreams,
   ...stacks,
   ...access,
   ...images,

@@ -116,6 +116,9 @@ export const execInTask = endpoint("GET /v1/tasks/{ref}/exec", {
   access: "deploy",
   query: z.strictObject({
     argv: z.string().max(65_536).openapi({ description: "JSON list of strings" }),
+    env: z.exactOptional(
+      z.string().max(65_536).openapi({ description: "more environment variables, as a JSON object" }),
+    ),
     tty: booleanParam("allocate a terminal"),
     cols: integerParam("width of the terminal"),
     rows: integerParam("height of the terminal"),

@@ -127,6 +127,7 @@ export function createBackend(input: BackendInput): Backend {
       const { node } = placedTask(input, id);
       return await input.calls.exec(node, id, execQuery(options));
     },
+    openTaskStream: async (id, request) => await input.calls.taskStream(placedTask(input, id).node, id, request),
     nodeState: (id) => input.calls.state(nodeOf(input, id)),
     ...volumeCalls(input),
     ingressStats: (id) => input.calls.trafficStats(nodeOf(input, id)),
@@ -234,7 +235,7 @@ function logQuery({ follow, tail, since }: TaskLogOptions): LogQuery {
   };
 }
 
-function execQuery({ argv, tty, cols, rows, user, workingDir }: TaskExecOptions): ExecQuery {
+function execQuery({ argv, tty, cols, rows, user, workingDir, env }: TaskExecOptions): ExecQuery {
   return {
     argv: JSON.stringify(argv),
     tty: tty ? "1" : "0",
@@ -242,6 +243,7 @@ function execQuery({ argv, tty, cols, rows, user, workingDir }: TaskExecOptions)
     ...(rows === undefined ? {} : { rows: String(rows) }),
     ...(user === undefined ? {} : { user }),
     ...(workingDir === undefined ? {} : { workdir: workingDir }),
+    ...(env === undefined ? {} : { env: JSON.stringify(env) }),
   };
 }
 

@@ -23,6 +23,7 @@ import { configOf, keptImages, AssignmentDocuments } from "./documents/assignmen
 import type { Trust } from "./keys/trust.ts";
 import { PreviewController } from "./scheduler/preview-controller.ts";
 import { MeshConditionController } from "./nodes/mesh-condition-controller.ts";
+import { OneOffController } from "./scheduler/one-off-controller.ts";
 import { SchedulerController } from "./scheduler/scheduler-controller.ts";
 import { FunctionRuntimeController } from "./scheduler/function-runtime-controller.ts";
 import { ScaleToZeroController } from "./scheduler/scale-to-zero-controller.ts";
@@ -130,6 +131,7 @@ export class Coordinator {
       new FunctionRuntimeController(context),
       new PreviewController(context, commandContextFactory({ ...input, hasDnsHook: false })),
       new MeshConditionController(context),
+      new OneOffController(context),
     ];
     queue.onCommit((changes) => {
       this.#scheduler.trackChanges(changes);

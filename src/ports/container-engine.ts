@@ -143,7 +143,10 @@ export type ExecRequest = {
 
 /** A command running in a container. The output callback is passed to `exec`. */
 export interface ExecSession {
-  write(bytes: Uint8Array): void;
+  /** `onWritten` is called when the command can take more input. */
+  write(bytes: Uint8Array, onWritten?: () => void): void;
+  /** Holds back the output while its reader is slow. */
+  setOutputPaused?(isPaused: boolean): void;
   /** Closes the command's standard input. */
   end(): void;
   resize(cols: number, rows: number): Promise<void>;
@@ -151,6 +154,18 @@ export interface ExecSession {
   readonly exited: Promise<number>;
   /** Closes the connection. A command with a terminal gets SIGHUP; any other command keeps running. */
   close(): void;
+}
+
+/** A size of 0 leaves the terminal as it is. */
+export type AttachRequest = { readonly tty: boolean; readonly cols: number; readonly rows: number };
+
+export interface AttachedContainers {
+  /** Starts a created container with its input and output attached. Closing the session stops the container. */
+  startAttached(
+    containerId: string,
+    request: AttachRequest,
+    onOutput: (stream: "stdout" | "stderr", bytes: Uint8Array) => void,
+  ): Promise<ExecSession>;
 }
 
 /** Imports and exports images as the tar archives of `docker load` and `docker save`. */

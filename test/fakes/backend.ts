@@ -21,6 +21,7 @@ import type { NodeTrafficStats } from "../../src/core/model/traffic-stats.ts";
 import type { AuditEntry, DavitEvent } from "../../src/core/model/records.ts";
 import type { JoinProgress, NodeUpgradeRequest } from "../../src/contract/nodes.ts";
 import type { State, World } from "../../src/core/model/world.ts";
+import type { TaskStreamRequest } from "../../src/core/protocol/task-streams.ts";
 import { BlobStore } from "../../src/images/blob-store.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import type { ExecRequest } from "../../src/ports/container-engine.ts";
@@ -48,6 +49,8 @@ class FakeCluster {
   logsOf: (id: TaskId) => { readonly lines: readonly TaskLogLine[]; readonly fails?: string } = () => ({ lines: [] });
   /** Creates the stream for an exec request. */
   execOf: (request: ExecRequest) => Duplex = () => new PassThrough();
+  /** Creates the stream for davit run, cp or port-forward. */
+  taskStreamOf: (request: TaskStreamRequest) => Duplex = () => new PassThrough();
   /** The progress steps that a join or an upgrade reports before it succeeds or throws `joinFails`. */
   joinSteps: readonly JoinProgress[] = [];
   joinFails: DavitError | undefined;
@@ -205,6 +208,7 @@ class FakeCluster {
           if (fails !== undefined) throw new Error(fails);
         },
         exec: async (_node, _taskId, query) => this.execOf(readExecRequest(new URLSearchParams(query))),
+        taskStream: async (_node, _taskId, request) => this.taskStreamOf(request),
         state: async ({ id }) => ({ nodeId: id }),
         trafficStats: async ({ id }) => this.figuresOf(id),
         usage: async (node) => steadyReading(this.model.state, node, this.model.nowMs),

@@ -16,6 +16,13 @@ type Flags = {
   readonly workdir?: string;
 };
 
+export const EXEC_FLAGS = {
+  interactive: { kind: "boolean", brief: "keep standard input open", default: false },
+  tty: { kind: "boolean", brief: "allocate a terminal", default: false },
+  user: { kind: "parsed", parse: String, optional: true, brief: "user that runs the command", placeholder: "USER" },
+  workdir: { kind: "parsed", parse: String, optional: true, brief: "working directory", placeholder: "DIR" },
+} as const;
+
 export const serviceExec = buildCommand<Flags, string[], CliContext>({
   docs: {
     brief: "run a command in a container: davit service exec -it SERVICE sh",
@@ -25,27 +32,14 @@ export const serviceExec = buildCommand<Flags, string[], CliContext>({
   parameters: {
     aliases: { i: "interactive", t: "tty", u: "user", w: "workdir" },
     positional: { ...manyRefs("SERVICE|TASK COMMAND", "service or task, then the command", serviceNames), minimum: 2 },
-    flags: {
-      interactive: { kind: "boolean", brief: "keep standard input open", default: false },
-      tty: { kind: "boolean", brief: "allocate a terminal", default: false },
-      user: { kind: "parsed", parse: String, optional: true, brief: "user that runs the command", placeholder: "USER" },
-      workdir: { kind: "parsed", parse: String, optional: true, brief: "working directory", placeholder: "DIR" },
-    },
+    flags: EXEC_FLAGS,
   },
   func: exec,
 });
 
 async function exec(this: CliContext, flags: Flags, ref = "", ...argv: string[]): Promise<void> {
   const { tty, interactive, user, workdir } = flags;
-  if (tty && !this.terminal.isInteractive) {
-    throw new DavitError(
-      "invalid_input",
-      `cannot run the command in ${ref}: --tty needs a terminal on standard input and output`,
-      {
-        hint: "leave out -t",
-      },
-    );
-  }
+  if (tty) requireTerminal(this, ref);
   const client = await this.client();
   const task = await findRunningTask(client, ref);
   const { columns: cols, rows } = this.terminal.size();
@@ -56,9 +50,29 @@ async function exec(this: CliContext, flags: Flags, ref = "", ...argv: string[])
     ...(user === undefined ? {} : { user }),
     ...(workdir === undefined ? {} : { workingDir: workdir }),
   });
-  const detach = attachTerminal(this, stream, { tty, interactive });
+  await attachUntilExit(this, stream, { tty, interactive });
+}
+
+export function requireTerminal({ terminal }: CliContext, name: string): void {
+  if (terminal.isInteractive) return;
+  throw new DavitError(
+    "invalid_input",
+    `cannot run the command in ${name}: --tty needs a terminal on standard input and output`,
+    {
+      hint: "leave out -t",
+    },
+  );
+}
+
+/** Connects this process's streams to the command's, and takes over its exit code. */
+export async function attachUntilExit(
+  context: CliContext,
+  stream: ExecStream,
+  mode: Pick<Flags, "tty" | "interactive">,
+): Promise<void> {
+  const detach = attachTerminal(context, stream, mode);
   try {
-    this.process.exitCode = await stream.exited;
+    context.process.exitCode = await stream.exited;
   } finally {
     detach();
   }
@@ -66,7 +80,7 @@ async function exec(this: CliContext, flags: Flags, ref = "", ...argv: string[])
 
 /** Attaches the terminal to the command's streams. Returns a function that detaches it. */
 function attachTerminal(
-  { terminal }: CliContext,
+  { terminal, pipeIn }: CliContext,
   stream: ExecStream,
   { tty, interactive }: { readonly tty: boolean; readonly interactive: boolean },
 ): () => void {
@@ -76,7 +90,10 @@ function attachTerminal(
     cleanups.push(terminal.setRaw());
     cleanups.push(terminal.onResize(() => stream.resize(terminal.size().columns, terminal.size().rows)));
   }
-  if (interactive) {
+  if (interactive && pipeIn !== undefined) {
+    // A command must not take input that broke off for the whole input.
+    stream.writeAll(pipeIn()).catch(() => stream.close());
+  } else if (interactive) {
     cleanups.push(
       terminal.onInput(
         (bytes) => stream.write(bytes),

@@ -6,7 +6,9 @@ import type { NodeId } from "../../core/model/ids.ts";
 import type { NodeTrafficStats } from "../../core/model/traffic-stats.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { AgentLogLine, AgentRequest, ExecQuery, LogQuery } from "../../core/protocol/agent-api.ts";
+import type { TaskStreamRequest } from "../../core/protocol/task-streams.ts";
 import type { AgentClient } from "./client.ts";
+import { openTaskStream } from "./task-streams.ts";
 
 /** Timeout for the state request. An agent that takes longer is hung, or its node is down. */
 const STATE_TIMEOUT_MS = 10_000;
@@ -26,6 +28,8 @@ export type AgentCalls = {
   ): Promise<void>;
   /** Opens a duplex stream of exec frames (1 byte type, 4 bytes length, payload). */
   exec(node: Node, taskId: string, query: ExecQuery): Promise<Duplex>;
+  /** Like `exec`, for `davit run`, `cp` and `port-forward`. */
+  taskStream(node: Node, taskId: string, request: TaskStreamRequest): Promise<Duplex>;
   /** Returns the agent's internal state as JSON. */
   state(node: Node): Promise<unknown>;
   /** Returns the ingress traffic statistics of each service on the node. */
@@ -49,6 +53,7 @@ export function createAgentCalls(client: AgentClient): AgentCalls {
   return {
     logs: (node, taskId, query, onLine, signal) => client.lines(node, "taskLogs", { taskId, query }, onLine, signal),
     exec: (node, taskId, query) => client.frames(node, "exec", { taskId, query }),
+    taskStream: (node, taskId, request) => openTaskStream(client, node, taskId, request),
     state: (node) => client.json(node, "state", {}, STATE_TIMEOUT_MS),
     trafficStats: (node) => client.json(node, "ingressFigures", {}, STATS_TIMEOUT_MS),
     usage: (node) => client.json(node, "usage", {}, STATS_TIMEOUT_MS),

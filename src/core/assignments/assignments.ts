@@ -68,6 +68,7 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     templateHash: version.templateHash,
     desired: task.desired,
     ...(task.onlyPrepare === true ? { onlyPrepare: true } : {}),
+    ...(state.service.get(task.serviceId)?.oneOffOf === undefined ? {} : { onlyPrepare: true, isOneOff: true }),
     ...(task.startsAfter === undefined ? {} : { after: task.startsAfter }),
     container: withPerReplicaVolumes(expandPlaceholders(state, task, spec.name, container), task.slot),
     resources: template.resources,

@@ -28,6 +28,8 @@ export type TaskAssignment = {
    * `onlyPrepare` is removed.
    */
   readonly after?: readonly TaskId[];
+  /** With `onlyPrepare`: the container starts when a user attaches to it, and its input ends with the user's. */
+  readonly isOneOff?: true;
   readonly container: ContainerSpec;
   readonly resources: ResourceSpec;
   readonly health: HealthSpec;

@@ -90,6 +90,8 @@ export type Service = {
   readonly runsToCancel?: readonly number[];
   /** Set by `davit stop`. The service has no tasks until it is started, restarted, scaled or deployed. */
   readonly stopped?: true;
+  /** Set for the temporary job of `davit run`: the service that it is a copy of. Lists of services leave it out. */
+  readonly oneOffOf?: ServiceId;
   /** The reason for the last change, shown in updateStatus. */
   readonly changeReason: string;
   /** Unfinished moves of tasks to other nodes, planned by a rebalance. Absent if there are none. */

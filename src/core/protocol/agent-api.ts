@@ -40,6 +40,8 @@ export type ExecQuery = {
   readonly rows?: string;
   readonly user?: string;
   readonly workdir?: string;
+  /** A JSON object. Older agents ignore it. */
+  readonly env?: string;
 };
 
 /** The first line of the request body of `hostCommand`, as JSON. The rest of the body is the command's standard input. */
@@ -61,6 +63,10 @@ type Messages = {
   };
   accessLog: { request: { query: LogQuery & { readonly service: string } }; lines: AgentLogLine };
   exec: { request: { taskId: string; query: ExecQuery }; frames: true };
+  /** Starts the prepared container of a one-off task, and stops it when the connection closes. */
+  attach: { request: { taskId: string; query: Pick<ExecQuery, "cols" | "rows"> }; frames: true };
+  /** Opens a TCP connection to the task's container. */
+  connect: { request: { taskId: string; query: { readonly port: string } }; frames: true };
   /** The agent's debug state. It is only for humans to read, so it has no fixed fields. */
   state: { request: object; json: object };
   peers: { request: { query: { readonly peer: string; readonly stream: Flag } }; json: PeerMeasurement };
@@ -110,6 +116,8 @@ export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   taskLogs: { method: "GET", path: "/v1/tasks/{taskId}/logs", scope: "agent:logs" },
   accessLog: { method: "GET", path: "/v1/ingress/log", scope: "agent:logs" },
   exec: { method: "POST", path: "/v1/tasks/{taskId}/exec", scope: "agent:exec" },
+  attach: { method: "POST", path: "/v1/tasks/{taskId}/attach", scope: "agent:exec" },
+  connect: { method: "POST", path: "/v1/tasks/{taskId}/connect", scope: "agent:exec" },
   state: { method: "GET", path: "/v1/state", scope: "agent:observe" },
   peers: { method: "GET", path: "/v1/peers", scope: "agent:observe" },
   ingressFigures: { method: "GET", path: "/v1/ingress/figures", scope: "agent:observe" },

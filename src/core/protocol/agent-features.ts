@@ -30,6 +30,9 @@ export const FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS = 5;
  */
 export const FIRST_PROTOCOL_WITH_PREPARATION = 3;
 
+/** The first protocol version that supports the containers of `davit run`, and variables for `davit exec`. */
+export const FIRST_PROTOCOL_WITH_ONE_OFFS = 5;
+
 /** One detector for each template feature that not every agent supports. */
 const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequirement | undefined)[] = [
   ({ container }) =>

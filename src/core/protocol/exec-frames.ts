@@ -3,7 +3,13 @@
 
 import { DavitError } from "../model/errors.ts";
 
-export const EXEC_FRAME = { stdin: 0, stdout: 1, stderr: 2, resize: 3, exit: 4, error: 5 } as const;
+/**
+ * Only the coordinator sends the last two. `ack` has the total number of input bytes that it has passed on, as JSON.
+ * `started` says that a one-off container runs.
+ */
+export const EXEC_FRAME = { stdin: 0, stdout: 1, stderr: 2, resize: 3, exit: 4, error: 5, ack: 6, started: 7 } as const;
+/** A client that sends this header gets `ack` frames, so that it can limit the input that is under way. */
+export const ACK_HEADER = "davit-input-acks";
 const HEADER_BYTES = 5;
 /** The maximum payload size. Output arrives in chunks of at most 64 KiB, so a larger frame is invalid. */
 const MAX_PAYLOAD_BYTES = 1024 * 1024;
@@ -17,6 +23,10 @@ export function encodeExecFrame(type: number, payload: Uint8Array): Uint8Array {
   new DataView(bytes.buffer).setUint32(1, payload.length);
   bytes.set(payload, HEADER_BYTES);
   return bytes;
+}
+
+export function encodeExecError(message: string): Uint8Array {
+  return encodeExecFrame(EXEC_FRAME.error, new TextEncoder().encode(JSON.stringify({ message })));
 }
 
 /** Buffers bytes and returns complete frames. Throws `too_large`, after which the stream must be closed. */

@@ -111,12 +111,15 @@ function namedPortsOf(ports: readonly PortSpec[]): ServiceRoutes["namedPorts"] {
   return [...portsByName.values()];
 }
 
-/** Resolves the allowed callers to service IDs. A caller that does not exist is left out until it is created. */
+/** Resolves the allowed callers to service IDs. A caller that does not exist is left out until it is created. One-off containers count as their service. */
 function policyRulesOf(state: State, policy: readonly AllowedCaller[]): readonly PolicyRule[] {
   const byName = new Map([...state.service.values()].map((service) => [service.name, service.id]));
+  const oneOffs = [...state.service.values()].filter(({ oneOffOf }) => oneOffOf !== undefined);
   return policy.flatMap(({ from, ports }) => {
     const id = byName.get(from);
-    return id === undefined ? [] : [{ from: id, ports }];
+    if (id === undefined) return [];
+    const oneOffIds = oneOffs.filter(({ oneOffOf }) => oneOffOf === id).map((oneOff) => oneOff.id);
+    return [id, ...oneOffIds].map((callerId) => ({ from: callerId, ports }));
   });
 }
 

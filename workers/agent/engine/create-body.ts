@@ -40,6 +40,7 @@ export function renderCreateBody(request: ContainerRequest, configs: ConfigPaths
     Labels: { ...container.labels, ...request.labels },
     Tty: container.tty,
     OpenStdin: container.openStdin,
+    StdinOnce: task.isOneOff,
     StopSignal: container.stopSignal,
     StopTimeout: Math.ceil(container.stopGraceMs / 1_000),
     // Disable the image's health check unless the task uses it. Otherwise it would run in addition to the agent's

@@ -4,6 +4,7 @@
 import type { ResourceSpec } from "../../../src/core/model/service-spec.ts";
 import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
 import {
+  type AttachRequest,
   type ConfigPaths,
   type ContainerEngine,
   type ContainerRequest,
@@ -20,6 +21,7 @@ import {
   type LogOptions,
   type RegistryLogin,
 } from "../../../src/ports/container-engine.ts";
+import { startAttached } from "./attach.ts";
 import { ContainerdCheck } from "./containerd-check.ts";
 import { describeUnsupportedOptions, renderCreateBody, renderUpdateBody } from "./create-body.ts";
 import { startExec } from "./exec.ts";
@@ -336,6 +338,14 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
     onOutput: (stream: "stdout" | "stderr", bytes: Uint8Array) => void,
   ): Promise<ExecSession> {
     return startExec(this.#http, containerId, request, onOutput);
+  }
+
+  startAttached(
+    containerId: string,
+    request: AttachRequest,
+    onOutput: (stream: "stdout" | "stderr", bytes: Uint8Array) => void,
+  ): Promise<ExecSession> {
+    return startAttached(this.#http, this, containerId, request, onOutput);
   }
 }
 

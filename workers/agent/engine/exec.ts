@@ -44,11 +44,7 @@ export async function startExec(
       description: "resize the terminal",
     });
   };
-  const decoder = new LogFrameDecoder();
-  socket.on("data", (bytes: Uint8Array) => {
-    if (request.tty) return onOutput("stdout", bytes);
-    for (const chunk of decoder.push(bytes)) onOutput(chunk.stream, chunk.bytes);
-  });
+  forwardOutput(socket, request.tty, onOutput);
   const exited = waitForClose(socket).then(() => pollExitCode(http, execId, description));
   // Prevent an unhandled rejection: the caller may await `exited` only later.
   exited.catch(() => {});
@@ -57,14 +53,34 @@ export async function startExec(
   if (request.tty && request.cols !== undefined && request.rows !== undefined)
     await resize(request.cols, request.rows).catch(() => {});
   return {
-    write: (bytes) => void socket.write(bytes),
-    end: () => void socket.end(),
+    ...socketControls(socket),
     resize,
     exited,
     close: () => {
       socket.destroy();
       if (request.tty) hangUp(http, execId).catch(() => {});
     },
+  };
+}
+
+/** Without a terminal, Docker sends standard output and standard error in frames. */
+export function forwardOutput(
+  socket: Duplex,
+  tty: boolean,
+  onOutput: (stream: "stdout" | "stderr", bytes: Uint8Array) => void,
+): void {
+  const decoder = new LogFrameDecoder();
+  socket.on("data", (bytes: Uint8Array) => {
+    if (tty) return onOutput("stdout", bytes);
+    for (const chunk of decoder.push(bytes)) onOutput(chunk.stream, chunk.bytes);
+  });
+}
+
+export function socketControls(socket: Duplex): Pick<ExecSession, "write" | "end" | "setOutputPaused"> {
+  return {
+    write: (bytes, onWritten) => void socket.write(bytes, () => onWritten?.()),
+    end: () => void socket.end(),
+    setOutputPaused: (isPaused) => void (isPaused ? socket.pause() : socket.resume()),
   };
 }
 
@@ -100,7 +116,7 @@ async function hangUp(http: EngineHttp, execId: string): Promise<void> {
  * Resolves with the upgraded connection for input and output. It needs a timeout, because Docker never responds if the
  * container's runtime is stuck.
  */
-function upgrade(
+export function upgrade(
   http: EngineHttp,
   path: string,
   body: string,
@@ -138,7 +154,7 @@ function upgrade(
   return upgraded.finally(() => clearTimeout(timer));
 }
 
-function waitForClose(socket: Duplex): Promise<void> {
+export function waitForClose(socket: Duplex): Promise<void> {
   return new Promise((resolve) => {
     socket.on("end", resolve);
     socket.on("close", resolve);

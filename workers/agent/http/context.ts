@@ -2,7 +2,7 @@
 // carries large transfers, such as logs and images.
 
 import type { NodeTrafficStats } from "../../../src/core/model/traffic-stats.ts";
-import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
+import type { AttachedContainers, ContainerEngine } from "../../../src/ports/container-engine.ts";
 import type { EngineVolumes } from "../../../src/ports/engine-volumes.ts";
 import type { AgentCore } from "../agent-core.ts";
 import type { NodeImages } from "../images/node-images.ts";
@@ -12,7 +12,7 @@ import type { VolumeStore } from "../volumes/store/volume-store.ts";
 export type BulkContext = {
   readonly core: AgentCore;
   readonly images: NodeImages;
-  readonly engine: ContainerEngine;
+  readonly engine: ContainerEngine & AttachedContainers;
   readonly volumes: EngineVolumes;
   readonly volumeHost: VolumeHost;
   readonly volumeStore: VolumeStore;

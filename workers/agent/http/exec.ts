@@ -16,6 +16,9 @@ import { functionAssignmentOf } from "./logs.ts";
 
 export const UPGRADE_RESPONSE = `HTTP/1.1 101 Switching Protocols\r\nconnection: Upgrade\r\nupgrade: ${EXEC_PROTOCOL}\r\n\r\n`;
 
+/** Above this much input that the command has not read yet, the agent stops reading from the connection. */
+const MAX_UNWRITTEN_BYTES = 1024 * 1024;
+
 /**
  * Runs until the command exits or the connection closes. If the command cannot be started, throws before the upgrade.
  */
@@ -42,22 +45,32 @@ export async function serveExec(
     throw new DavitError("conflict", "cannot start a shell: the container of a function has none", {
       hint: "see davit function logs, or run the function on your machine with davit function dev",
     });
-  const send = (type: number, payload: Uint8Array): void => void socket.write(encodeExecFrame(type, payload));
-  const bufferedOutput: [number, Uint8Array][] = [];
-  let isUpgraded = false;
-  const session = await context.engine.exec(container.id, request, (stream, bytes) => {
-    const type = stream === "stdout" ? EXEC_FRAME.stdout : EXEC_FRAME.stderr;
-    if (isUpgraded) send(type, bytes);
-    else bufferedOutput.push([type, bytes]);
-  });
-  socket.write(UPGRADE_RESPONSE);
-  isUpgraded = true;
-  for (const [type, bytes] of bufferedOutput) send(type, bytes);
-  forwardInput(session, socket, head);
+  await serveSession(socket, head, (onOutput) => context.engine.exec(container.id, request, onOutput));
+}
+
+/** Opens a session, upgrades the connection, and passes frames on until one of the two ends. */
+export async function serveSession(
+  socket: Duplex,
+  head: Uint8Array,
+  open: (onOutput: (stream: "stdout" | "stderr", bytes: Uint8Array) => void) => Promise<ExecSession>,
+): Promise<void> {
   const disconnected = new Promise<"disconnected">((resolve) => {
     socket.on("close", () => resolve("disconnected"));
     socket.on("end", () => resolve("disconnected"));
   });
+  const send = (type: number, payload: Uint8Array): boolean => socket.write(encodeExecFrame(type, payload));
+  const bufferedOutput: [number, Uint8Array][] = [];
+  let isUpgraded = false;
+  const session: ExecSession = await open((stream, bytes) => {
+    const type = stream === "stdout" ? EXEC_FRAME.stdout : EXEC_FRAME.stderr;
+    if (!isUpgraded) bufferedOutput.push([type, bytes]);
+    else if (!send(type, bytes)) session.setOutputPaused?.(true);
+  });
+  socket.on("drain", () => session.setOutputPaused?.(false));
+  socket.write(UPGRADE_RESPONSE);
+  isUpgraded = true;
+  for (const [type, bytes] of bufferedOutput) send(type, bytes);
+  forwardInput(session, socket, head);
   try {
     const result = await Promise.race([session.exited, disconnected]);
     if (result !== "disconnected") send(EXEC_FRAME.exit, Buffer.from(JSON.stringify({ exitCode: result })));
@@ -72,9 +85,18 @@ export async function serveExec(
 
 function forwardInput(session: ExecSession, socket: Duplex, head: Uint8Array): void {
   const decoder = new ExecFrameDecoder();
+  let unwrittenBytes = 0;
+  const write = (bytes: Uint8Array): void => {
+    unwrittenBytes += bytes.length;
+    if (unwrittenBytes > MAX_UNWRITTEN_BYTES) socket.pause();
+    session.write(bytes, () => {
+      unwrittenBytes -= bytes.length;
+      if (unwrittenBytes <= MAX_UNWRITTEN_BYTES) socket.resume();
+    });
+  };
   const onData = (bytes: Uint8Array): void => {
     try {
-      for (const frame of decoder.push(bytes)) handleFrame(session, frame);
+      for (const frame of decoder.push(bytes)) handleFrame({ ...session, write }, frame);
     } catch (error) {
       socket.destroy(error instanceof Error ? error : undefined);
     }
@@ -110,6 +132,7 @@ export function readExecRequest(query: QueryReader<"exec">): ExecRequest {
     stdin: true,
     ...(query.get("user") === null ? {} : { user: query.get("user") ?? "" }),
     ...(query.get("workdir") === null ? {} : { workingDir: query.get("workdir") ?? "" }),
+    ...(query.get("env") === null ? {} : { env: JSON.parse(query.get("env") ?? "") as Record<string, string> }),
     ...(size.cols > 0 && size.rows > 0 ? size : {}),
   };
 }

@@ -12,6 +12,8 @@ import type {
 } from "../../../src/core/protocol/agent-api.ts";
 import type { AgentCore } from "../agent-core.ts";
 import { sendAccessLog } from "./access-log.ts";
+import { serveAttach } from "./attach.ts";
+import { serveConnect } from "./connect.ts";
 import type { BulkContext } from "./context.ts";
 import { serveExec } from "./exec.ts";
 import { runHostCommand } from "./host-command.ts";
@@ -74,6 +76,14 @@ const HANDLERS: {
   exec: {
     format: "frames",
     handle: (context, { taskId, query }, socket, head) => serveExec(context, taskId, query, socket, head),
+  },
+  attach: {
+    format: "frames",
+    handle: (context, { taskId, query }, socket, head) => serveAttach(context, taskId, query, socket, head),
+  },
+  connect: {
+    format: "frames",
+    handle: (context, { taskId, query }, socket, head) => serveConnect(context, taskId, query, socket, head),
   },
   state: { format: "json", handle: ({ core }) => debugState(core) },
   peers: { format: "json", isLong: true, handle: ({ core }, { query }) => measurePeers(core, query) },

@@ -47,7 +47,8 @@ export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret
     for (const network of spec.networks) deployNetwork(deploy, network);
     for (const volume of spec.volumes) deployVolume(deploy, volume);
     for (const service of spec.services) deployService(deploy, service, spec.services);
-    removeServices(deploy, new Set(spec.services.map((service) => service.name)));
+    const oneOffs = [...state.service.values()].filter(({ oneOffOf }) => oneOffOf !== undefined);
+    removeServices(deploy, new Set([...spec.services, ...oneOffs].map((service) => service.name)));
     removeNetworks(deploy, new Set(spec.networks.map((network) => network.name)));
     const outcome = deploy.changeSet.finish(undefined);
     const warnings = [...deploy.warnings, ...backupWarnings(state, outcome.changes, spec)];

@@ -48,7 +48,9 @@ export function rollbackStack(name: string): Command<DeployResult> {
 
 /** Returns the services whose current version was created by the stack's last deployment. */
 function servicesWithLastDeployment(state: State, stack: string): readonly Service[] {
-  const services = [...state.service.values()].filter((service) => service.stack === stack);
+  const services = [...state.service.values()].filter(
+    (service) => service.stack === stack && service.oneOffOf === undefined,
+  );
   if (services.length === 0)
     throw new DavitError("not_found", `there is no stack '${stack}'`, { hint: "list the stacks: davit stack ls" });
   const deployedAtMs = Math.max(...services.map(({ id }) => versionsOf(state, id).at(-1)?.createdAtMs ?? 0));

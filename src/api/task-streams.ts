@@ -1,0 +1,78 @@
+// Handles the WebSocket endpoints of `davit run`, `cp` and `port-forward`. Like exec, each needs the right to change
+// the stack, and is written to the audit log.
+
+import type * as contract from "../contract/task-streams.ts";
+import { resolveService, resolveTask } from "../core/commands/resolve.ts";
+import { DavitError } from "../core/model/errors.ts";
+import type { HostStreamExit } from "../core/protocol/agent-api.ts";
+import { encodeExecError, encodeExecFrame, EXEC_FRAME, type ExecFrame } from "../core/protocol/exec-frames.ts";
+import { type Handlers, requireStackAccess, writeAuditEntry } from "./bind.ts";
+import type { Actor, ApiContext } from "./context.ts";
+import type { ApiDependencies } from "./dependencies.ts";
+import { bridgeExec, parseArgv, parseEnv, requireWebSocket } from "./exec-bridge.ts";
+import { openOneOff } from "./one-off.ts";
+import { taskView } from "./tasks.ts";
+import { optionalField } from "./view-helpers.ts";
+
+export function taskStreamHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  const { backend } = deps;
+  const authorizeTask = (actor: Actor, c: ApiContext, action: string, ref: string) => {
+    const world = backend.world();
+    const task = resolveTask(world.state, ref);
+    const view = taskView(world, task);
+    requireStackAccess(deps, actor, action, view.stack);
+    requireWebSocket(c);
+    return { id: task.id, view, node: world.state.node.get(task.nodeId ?? "") };
+  };
+
+  return {
+    "GET /v1/services/{ref}/run": async ({ params, query, actor, c }) => {
+      const service = resolveService(backend.world().state, params.ref);
+      requireStackAccess(deps, actor, "service.run", service.stack);
+      requireWebSocket(c);
+      const { argv, entrypoint, cols = 0, rows = 0 } = query;
+      const options = {
+        ...optionalField("command", argv === undefined ? undefined : parseArgv(argv)),
+        ...optionalField("entrypoint", entrypoint === undefined ? undefined : parseArgv(entrypoint)),
+        ...optionalField("user", query.user),
+        ...optionalField("workingDir", query.workdir),
+        env: parseEnv(query.env ?? "{}"),
+        tty: query.tty ?? false,
+      };
+      return await bridgeExec({ deps, actor, c, node: undefined }, () =>
+        openOneOff(deps, actor, service, options, { cols, rows }),
+      );
+    },
+    "GET /v1/tasks/{ref}/files": async ({ params, query: { path, direction }, actor, c }) => {
+      const { id, view, node } = authorizeTask(actor, c, "task.copy", params.ref);
+      const { containerId } = view;
+      if (containerId === undefined) throw new DavitError("unavailable", `${view.name} has no container yet`);
+      await writeAuditEntry(
+        deps,
+        actor,
+        "task.copy",
+        view.name,
+        `${direction === "upload" ? "writes to" : "reads"} ${path}`,
+      );
+      return await bridgeExec({ deps, actor, c, node, encodeFrame: encodeCopyFrame }, () =>
+        backend.openTaskStream(id, { kind: "copy", containerId, path, direction }),
+      );
+    },
+    "GET /v1/tasks/{ref}/connect": async ({ params, query: { port }, actor, c }) => {
+      const { id, view, node } = authorizeTask(actor, c, "task.connect", params.ref);
+      await writeAuditEntry(deps, actor, "task.connect", view.name, `connects to port ${port}`);
+      return await bridgeExec({ deps, actor, c, node }, () => backend.openTaskStream(id, { kind: "connect", port }));
+    },
+  };
+}
+
+/** Turns the exit frame of a failed `docker cp` into an error frame. Its `said` field is the error output. */
+function encodeCopyFrame({ type, payload }: ExecFrame): Uint8Array {
+  if (type !== EXEC_FRAME.exit) return encodeExecFrame(type, payload);
+  const { exitCode, said: errorOutput } = JSON.parse(new TextDecoder().decode(payload)) as HostStreamExit;
+  if (exitCode === 0) return encodeExecFrame(type, Buffer.from(JSON.stringify({ exitCode })));
+  const reason = errorOutput
+    .replace(/^Error( response from daemon)?: /, "")
+    .replaceAll(/\b[0-9a-f]{64}\b/g, (id) => id.slice(0, 12));
+  return encodeExecError(reason === "" ? `exit code ${exitCode}` : reason);
+}

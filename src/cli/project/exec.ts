@@ -1,0 +1,129 @@
+// Defines `davit exec` and `davit run`. As in Docker Compose, both pass on standard input, and allocate a terminal if
+// they run in one.
+
+import { buildCommand } from "@stricli/core";
+import type { ExecQuery } from "../../client/exec.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import type { CliContext } from "../context.ts";
+import { parseVariables } from "../labels.ts";
+import { manyRefs } from "../refs.ts";
+import { attachUntilExit, EXEC_FLAGS, requireTerminal } from "../service/exec.ts";
+import { findService, PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags, projectServiceNames } from "./project.ts";
+import { findRunningTasks, INDEX_FLAG } from "./tasks.ts";
+
+type CommonFlags = ProjectFlags & {
+  readonly interactive: boolean;
+  readonly tty?: boolean;
+  readonly noTty: boolean;
+  readonly env?: readonly string[];
+  readonly user?: string;
+  readonly workdir?: string;
+};
+
+const COMMON_FLAGS = {
+  ...EXEC_FLAGS,
+  interactive: {
+    kind: "boolean",
+    brief: "pass on standard input, which is the default; --interactive=false does not",
+    default: true,
+  },
+  tty: { kind: "boolean", brief: "require a terminal; by default one is allocated if there is one", optional: true },
+  noTty: { kind: "boolean", brief: "do not allocate a terminal", default: false },
+  env: {
+    kind: "parsed",
+    parse: String,
+    variadic: true,
+    optional: true,
+    brief: "set an environment variable; without a value, it has that of your shell",
+    placeholder: "K=V",
+  },
+  ...PROJECT_FLAGS,
+} as const;
+const ALIASES = { i: "interactive", t: "tty", T: "noTty", e: "env", u: "user", w: "workdir" } as const;
+
+export const exec = buildCommand<CommonFlags & { readonly index?: number }, string[], CliContext>({
+  docs: {
+    brief: "run a command in a running container: davit exec web sh",
+    fullDescription:
+      "Runs a command in the first running task of a service. Everything after the service belongs to the command. The exit code is the command's.",
+  },
+  parameters: {
+    aliases: { ...ALIASES, ...PROJECT_ALIASES },
+    positional: { ...manyRefs("SERVICE COMMAND", "service, then the command", projectServiceNames), minimum: 2 },
+    flags: { ...COMMON_FLAGS, index: INDEX_FLAG },
+  },
+  async func(flags, name = "", ...argv) {
+    const query = toQuery(this, flags, name);
+    const [task] = await findRunningTasks(this, await findService(this, flags, name), flags.index);
+    const client = await this.client();
+    await attachUntilExit(this, await client.exec(task.id, { ...query, argv }), { ...flags, tty: query.tty });
+  },
+});
+
+type RunFlags = CommonFlags & {
+  readonly entrypoint?: string;
+  readonly rm: boolean;
+  readonly noDeps: boolean;
+};
+
+export const run = buildCommand<RunFlags, string[], CliContext>({
+  docs: {
+    brief: "run a command in a new container of a service, such as a migration or a console",
+    fullDescription:
+      "Runs one container with the image, environment, secrets, volumes and networks of the service as it is deployed, even if it is stopped. The container gets no connections. It is removed when the command ends or davit is interrupted. Everything after the service belongs to the command. The exit code is the command's.",
+  },
+  parameters: {
+    aliases: ALIASES,
+    positional: manyRefs("SERVICE COMMAND", "service, then the command (default: the service's)", projectServiceNames),
+    flags: {
+      ...COMMON_FLAGS,
+      entrypoint: {
+        kind: "parsed",
+        parse: String,
+        optional: true,
+        inferEmpty: true,
+        brief: "replace the image's entrypoint",
+        placeholder: "COMMAND",
+      },
+      rm: { kind: "boolean", brief: "no effect: the container is always removed", default: false },
+      noDeps: { kind: "boolean", brief: "no effect: other services are never started", default: false },
+    },
+  },
+  async func(flags, name = "", ...argv) {
+    const query = { ...toQuery(this, flags, name), ...(await commandOf(flags.entrypoint, argv)) };
+    const service = await findService(this, flags, name);
+    const client = await this.client();
+    const stream = await client.runOneOff(service.id, query, `cannot run a container of ${service.name}`);
+    // Ctrl-C must end this process while the image is pulled, so the terminal stays as it is until the start.
+    stream.onOutput((streamName, bytes) => this.terminal.write(streamName, bytes));
+    await Promise.race([stream.started, stream.exited]);
+    await attachUntilExit(this, stream, { ...flags, tty: query.tty });
+  },
+});
+
+async function commandOf(entrypointText: string | undefined, argv: readonly string[]) {
+  const command = argv.length === 0 ? {} : { argv };
+  if (entrypointText === undefined) return command;
+  const { splitWords } = await import("../../compose/spec/values.ts");
+  const entrypoint = splitWords(entrypointText);
+  if (entrypoint === undefined) throw new DavitError("invalid_input", "--entrypoint has a quote that is not closed");
+  // For Docker, a single empty word removes the image's entrypoint.
+  return { ...command, entrypoint: entrypoint.length === 0 ? [""] : entrypoint };
+}
+
+function toQuery(context: CliContext, flags: CommonFlags, name: string): Omit<ExecQuery, "argv"> {
+  const { user, workdir, env = [] } = flags;
+  if (flags.tty === true && flags.noTty) throw new DavitError("invalid_input", "-t and -T contradict each other");
+  if (flags.tty === true) requireTerminal(context, name);
+  const tty = flags.tty ?? (!flags.noTty && flags.interactive && context.terminal.isInteractive);
+  const { columns: cols, rows } = context.terminal.size();
+  const assignments = env.map((text) => (context.env[text] === undefined ? text : `${text}=${context.env[text]}`));
+  const variables = Object.entries(parseVariables(assignments, [])).map(([key, value]) => [key, value ?? ""]);
+  return {
+    tty,
+    ...(tty ? { cols, rows } : {}),
+    ...(user === undefined ? {} : { user }),
+    ...(workdir === undefined ? {} : { workingDir: workdir }),
+    ...(variables.length === 0 ? {} : { env: Object.fromEntries(variables) as Record<string, string> }),
+  };
+}

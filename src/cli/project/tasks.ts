@@ -1,0 +1,50 @@
+// Selects the tasks of a service for `davit exec`, `cp` and `port-forward`.
+
+import type { ServiceView } from "../../contract/services.ts";
+import type { TaskView } from "../../contract/tasks.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import type { CliContext } from "../context.ts";
+
+export const INDEX_FLAG = {
+  kind: "parsed",
+  parse: parseIndex,
+  optional: true,
+  brief: "the number of the replica",
+  placeholder: "N",
+} as const;
+
+function parseIndex(text: string): number {
+  if (!/^[1-9]\d{0,5}$/.test(text)) throw new DavitError("invalid_input", `'${text}' is not the number of a replica`);
+  return Number(text);
+}
+
+/**
+ * Returns the running tasks on reachable nodes, or only those of replica `index`. Tasks that are being stopped come
+ * last. Throws `unavailable` if there is none.
+ */
+export async function findRunningTasks(
+  context: CliContext,
+  { id, name, stopped, asleep }: ServiceView,
+  index: number | undefined,
+): Promise<readonly [TaskView, ...TaskView[]]> {
+  const client = await context.client();
+  const [first, ...others] = (await client("GET /v1/services/{ref}/tasks", { ref: id }))
+    .filter((task) => task.state === "running" && task.unseenSince === undefined && task.slot === (index ?? task.slot))
+    .toSorted((a, b) => Number(b.desired === "running") - Number(a.desired === "running"));
+  if (first !== undefined) return [first, ...others];
+  if (stopped === true || asleep === true)
+    throw new DavitError(
+      "unavailable",
+      `${name} is ${stopped === true ? "stopped" : "scaled down, because it is idle"}`,
+      {
+        hint: `start it: davit start ${name}`,
+      },
+    );
+  throw new DavitError(
+    "unavailable",
+    `${name} has no running task${index === undefined ? "" : ` with the number ${index}`}`,
+    {
+      hint: `davit ps -a ${name} shows its tasks`,
+    },
+  );
+}

@@ -1,0 +1,45 @@
+// Defines the WebSocket endpoints that run a one-off container, copy files, and connect to a container's port. They use
+// the frames of the exec endpoint.
+
+import { z } from "@hono/zod-openapi";
+import { booleanParam, endpoint, integerParam } from "./endpoint.ts";
+
+const jsonParam = (description: string) => z.exactOptional(z.string().max(65_536).openapi({ description }));
+
+export const runOneOff = endpoint("GET /v1/services/{ref}/run", {
+  summary:
+    "Runs one container with the service's image, environment, secrets, volumes and networks, over a WebSocket as for exec. It is removed when the connection closes",
+  access: "deploy",
+  query: z.strictObject({
+    argv: jsonParam("the command, as a JSON list of strings (default: the service's)"),
+    entrypoint: jsonParam("JSON list of strings"),
+    env: jsonParam("more environment variables, as a JSON object"),
+    tty: booleanParam("allocate a terminal"),
+    cols: integerParam("width of the terminal"),
+    rows: integerParam("height of the terminal"),
+    user: z.exactOptional(z.string().max(255)),
+    workdir: z.exactOptional(z.string().max(4_096)),
+  }),
+  sends: "socket",
+});
+
+export const copyTaskFiles = endpoint("GET /v1/tasks/{ref}/files", {
+  summary:
+    "Reads a path in a task's container as a tar archive, or extracts one into a directory, over a WebSocket as for exec",
+  access: "deploy",
+  query: z.strictObject({
+    path: z
+      .string()
+      .max(4_096)
+      .regex(/^\/[^\0]*$/, "must be an absolute path"),
+    direction: z.enum(["download", "upload"]),
+  }),
+  sends: "socket",
+});
+
+export const connectToTask = endpoint("GET /v1/tasks/{ref}/connect", {
+  summary: "Opens a TCP connection to a port of a task's container, over a WebSocket as for exec",
+  access: "deploy",
+  query: z.strictObject({ port: z.coerce.number().pipe(z.int().min(1).max(65_535)).openapi({ type: "integer" }) }),
+  sends: "socket",
+});

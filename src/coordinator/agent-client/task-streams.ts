@@ -1,0 +1,41 @@
+// Opens the streams of `davit run`, `cp` and `port-forward` to a task's container. All of them carry exec frames.
+
+import type { Duplex } from "node:stream";
+import { DavitError } from "../../core/model/errors.ts";
+import type { Node } from "../../core/model/records.ts";
+import type { TaskStreamRequest } from "../../core/protocol/task-streams.ts";
+import type { AgentClient } from "./client.ts";
+
+/** Throws `not_supported` if the node's agent is too old. */
+export async function openTaskStream(
+  client: AgentClient,
+  node: Node,
+  taskId: string,
+  request: TaskStreamRequest,
+): Promise<Duplex> {
+  try {
+    switch (request.kind) {
+      case "attach":
+        return await client.frames(node, "attach", {
+          taskId,
+          query: { cols: String(request.cols), rows: String(request.rows) },
+        });
+      case "connect":
+        return await client.frames(node, "connect", { taskId, query: { port: String(request.port) } });
+      case "copy":
+        return await client.frames(node, "hostStream", { query: { argv: JSON.stringify(copyArgv(request)) } });
+    }
+  } catch (cause) {
+    if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
+    throw new DavitError("not_supported", `the agent of ${node.name} is too old for this command`, {
+      hint: "run davit upgrade, then try again",
+      cause,
+    });
+  }
+}
+
+/** Docker resolves the path inside the container, so the image needs no tar. */
+function copyArgv({ containerId, path, direction }: TaskStreamRequest & { readonly kind: "copy" }): readonly string[] {
+  const containerPath = `${containerId}:${path}`;
+  return direction === "download" ? ["docker", "cp", containerPath, "-"] : ["docker", "cp", "-", containerPath];
+}

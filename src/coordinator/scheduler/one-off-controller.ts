@@ -1,0 +1,37 @@
+// Removes the one-off services of `davit run` that the API could not remove when their connection closed: those from
+// before the coordinator started, and those whose run has ended.
+
+import { removeOneOffs } from "../../core/commands/one-off.ts";
+import { runKey } from "../../core/model/job.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+
+/** A slow reader gets this long to receive the rest of the output before the container is removed. */
+const KEEP_ENDED_MS = 600_000;
+
+export class OneOffController extends Controller {
+  /** No connection survives a restart of the coordinator. */
+  readonly #abandonedIds: ReadonlySet<string>;
+
+  constructor(context: ControllerContext) {
+    super(context, { name: "one-off", wakeOn: ({ kind }) => kind === "run" });
+    this.#abandonedIds = new Set(this.#oneOffIds());
+  }
+
+  protected override async reconcile(): Promise<NextRunMs> {
+    const { queue, clock } = this.context;
+    const remainingMs = (id: string): number => {
+      if (this.#abandonedIds.has(id)) return 0;
+      return (queue.state.run.get(runKey(id, 1))?.endedAtMs ?? Infinity) + KEEP_ENDED_MS - clock.nowMs();
+    };
+    const expiredIds = this.#oneOffIds().filter((id) => remainingMs(id) <= 0);
+    if (expiredIds.length > 0) await queue.commit((state) => removeOneOffs(state, expiredIds));
+    const nextMs = Math.min(...this.#oneOffIds().map(remainingMs));
+    return Number.isFinite(nextMs) ? Math.max(0, nextMs) : undefined;
+  }
+
+  #oneOffIds(): readonly string[] {
+    return [...this.context.queue.state.service.values()].flatMap(({ id, oneOffOf }) =>
+      oneOffOf === undefined ? [] : id,
+    );
+  }
+}

@@ -1,0 +1,143 @@
+// Creates and removes the one-off services of `davit run`. A one-off service is a job with one task and a copy of
+// another service's container. So the scheduler places it next to its volumes, and it gets no connections. Its
+// container starts only when a user is attached to it. Pure.
+
+import { DavitError } from "../model/errors.ts";
+import { isFunction } from "../model/function.ts";
+import type { Service } from "../model/records.ts";
+import type { Constraint, ContainerSpec, ServiceSpec } from "../model/service-spec.ts";
+import type { State } from "../model/world.ts";
+import { FIRST_PROTOCOL_WITH_ONE_OFFS } from "../protocol/agent-features.ts";
+import { ChangeSet } from "./change-set.ts";
+import { checkService } from "./checks/check-spec.ts";
+import type { Command, CommandOutcome } from "./command.ts";
+import { resolveService } from "./resolve.ts";
+import { serviceEvent } from "./services.ts";
+import { currentVersion, versionRecord } from "./versions.ts";
+
+/** Leaves room for the suffix in a service name of 63 characters. */
+const MAX_BASE_NAME_CHARS = 52;
+const ID_SUFFIX_CHARS = 6;
+
+export type OneOffOptions = Pick<ContainerSpec, "command" | "entrypoint" | "user" | "workingDir" | "env"> & {
+  readonly tty: boolean;
+};
+
+/** Throws `conflict` for a function, and `not_supported` if all agents are too old. */
+export function createOneOff(ref: string, options: OneOffOptions): Command<Service> {
+  return (state, context) => {
+    const source = resolveService(state, ref);
+    const version = currentVersion(state, source);
+    if (isFunction(version.spec.template.container))
+      throw new DavitError(
+        "conflict",
+        `cannot run a command for ${source.name}: it is a function, so it has no image`,
+        {
+          hint: "run the function on your machine with davit function dev",
+        },
+      );
+    const id = context.newId<"service">();
+    const name = `${source.name.slice(0, MAX_BASE_NAME_CHARS)}-run-${id.slice(-ID_SUFFIX_CHARS)}`;
+    const spec = oneOffSpec(name, version.spec, options, avoidOldAgents(state, source.name));
+    checkService(`run ${source.name}`, spec, context);
+    const record = {
+      id,
+      name,
+      ...(source.stack === undefined ? {} : { stack: source.stack }),
+      createdAtMs: context.nowMs,
+      updatedAtMs: context.nowMs,
+      mode: spec.mode,
+      version: 1,
+      force: 0,
+      isRollback: false,
+      changeReason: "created",
+      job: { suspended: false, requested: 0 },
+      oneOffOf: source.oneOffOf ?? source.id,
+    };
+    const changeSet = new ChangeSet();
+    changeSet.create("service", record);
+    changeSet.change({ op: "put", kind: "serviceVersion", record: versionRecord(id, 1, spec, "created", context) });
+    // Arguments may contain passwords, so only the program is recorded.
+    const program = options.entrypoint?.[0] ?? options.command?.[0] ?? "the service's command";
+    changeSet.event(serviceEvent("service.created", record, `runs ${program} once`));
+    return changeSet.finish({ ...record, index: 1 });
+  };
+}
+
+/** Leaves out everything that makes a service reachable, keeps it running, or ties it to the tasks of other services. */
+function oneOffSpec(
+  name: string,
+  { stack, links, template, update, rollback }: ServiceSpec,
+  options: OneOffOptions,
+  constraints: readonly Constraint[],
+): ServiceSpec {
+  const { hostname: _hostname, postStart: _postStart, preStop: _preStop, command, ...container } = template.container;
+  const { resources, placement } = template;
+  return {
+    name,
+    ...(stack === undefined ? {} : { stack }),
+    ...(links === undefined ? {} : { links }),
+    labels: {},
+    mode: { kind: "replicated-job", completions: 1, concurrency: 0 },
+    job: { after: [], overlap: "forbid", startingDeadlineMs: 0, timeoutMs: 0, keptRuns: 1 },
+    update: withoutStrategy(update),
+    rollback: withoutStrategy(rollback),
+    template: {
+      container: {
+        ...container,
+        // As in Docker, another entrypoint does not get the old command as its arguments.
+        ...(command === undefined || options.entrypoint !== undefined ? {} : { command }),
+        ...options,
+        env: { ...container.env, ...options.env },
+        ...(container.secretEnv && {
+          secretEnv: container.secretEnv.filter(({ variable }) => !(variable in options.env)),
+        }),
+        openStdin: true,
+      },
+      // A migration must also run on a node that its service has filled.
+      resources: { ...resources, reservations: { ...resources.reservations, cpus: 0, memoryBytes: 0 } },
+      placement: {
+        constraints: [...placement.constraints, ...constraints],
+        platforms: placement.platforms,
+        spreadOver: [],
+        maxPerNode: 0,
+      },
+      restart: { ...template.restart, condition: "none" },
+      health: { ...template.health, probe: { kind: "none" } },
+      ports: [],
+      networks: template.networks.map(({ network }) => ({ network, aliases: [] })),
+      settleMs: template.settleMs,
+      onLeaseLost: "keep",
+    },
+  };
+}
+
+function withoutStrategy({ strategy: _strategy, ...policy }: ServiceSpec["update"]): ServiceSpec["update"] {
+  return policy;
+}
+
+/** Returns the nodes whose agents cannot run one-off containers. */
+export function nodesWithoutOneOffs(state: State): readonly { readonly id: string; readonly name: string }[] {
+  return [...state.node.values()].filter(
+    ({ id }) => (state.nodeStatus.get(id)?.protocol ?? 1) < FIRST_PROTOCOL_WITH_ONE_OFFS,
+  );
+}
+
+function avoidOldAgents(state: State, name: string): readonly Constraint[] {
+  const oldNodes = nodesWithoutOneOffs(state);
+  if (oldNodes.length > 0 && oldNodes.length === state.node.size)
+    throw new DavitError("not_supported", `cannot run a command for ${name}: the agents of all nodes are too old`, {
+      hint: "run davit upgrade, then try again",
+    });
+  return oldNodes.map(({ id }) => ({ attribute: "node.id", operator: "!=", value: id }));
+}
+
+/** Removes those of these one-off services that still exist. The scheduler then removes their containers. */
+export function removeOneOffs(state: State, ids: readonly string[]): CommandOutcome<void> {
+  const changeSet = new ChangeSet();
+  for (const service of ids.flatMap((id) => state.service.get(id) ?? [])) {
+    changeSet.remove("service", service);
+    changeSet.event(serviceEvent("service.removed", service, "its command has ended"));
+  }
+  return changeSet.finish(undefined);
+}

@@ -1,0 +1,12 @@
+// Defines the streams to a task's container that the API can ask the coordinator for, apart from exec. Types only.
+
+export type TaskStreamRequest =
+  /** Starts a one-off container. A size of 0 means that there is no terminal. */
+  | { readonly kind: "attach"; readonly cols: number; readonly rows: number }
+  | { readonly kind: "connect"; readonly port: number }
+  | {
+      readonly kind: "copy";
+      readonly containerId: string;
+      readonly path: string;
+      readonly direction: "download" | "upload";
+    };

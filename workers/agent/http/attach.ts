@@ -1,0 +1,33 @@
+// Starts the prepared container of a one-off task, and connects its input and output to an upgraded HTTP connection.
+
+import type { Duplex } from "node:stream";
+import { DavitError } from "../../../src/core/model/errors.ts";
+import { asId } from "../../../src/core/model/ids.ts";
+import type { QueryReader } from "../../../src/core/protocol/agent-api.ts";
+import type { BulkContext } from "./context.ts";
+import { serveSession } from "./exec.ts";
+
+/** Runs until the container exits or the connection closes. If it cannot be started, throws before the upgrade. */
+export async function serveAttach(
+  { core, engine }: BulkContext,
+  taskId: string,
+  query: QueryReader<"attach">,
+  socket: Duplex,
+  head: Uint8Array,
+): Promise<void> {
+  const assignment = core.assignments.tasks.get(asId<"task">(taskId));
+  const container = core.view.containers.find(
+    ({ labels, state }) => labels["davit.task"] === taskId && state === "created",
+  );
+  if (assignment?.isOneOff !== true || assignment.desired !== "running" || container === undefined)
+    throw new DavitError(
+      "unavailable",
+      `cannot start task ${taskId}: it has no prepared one-off container on this node`,
+    );
+  const request = {
+    tty: assignment.container.tty === true,
+    cols: Number(query.get("cols")),
+    rows: Number(query.get("rows")),
+  };
+  await serveSession(socket, head, (onOutput) => engine.startAttached(container.id, request, onOutput));
+}

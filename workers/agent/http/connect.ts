@@ -1,0 +1,57 @@
+// Connects an upgraded HTTP connection to a TCP port of a task's container, for `davit port-forward`. The data travels
+// in exec frames.
+
+import { once } from "node:events";
+import { createConnection } from "node:net";
+import type { Duplex } from "node:stream";
+import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
+import { asId } from "../../../src/core/model/ids.ts";
+import type { QueryReader } from "../../../src/core/protocol/agent-api.ts";
+import { socketControls } from "../engine/exec.ts";
+import type { BulkContext } from "./context.ts";
+import { serveSession } from "./exec.ts";
+
+/** The container is on this host, so it answers at once or not at all. */
+const CONNECT_TIMEOUT_MS = 5_000;
+
+/** Runs until either side closes. If the port does not accept the connection, throws before the upgrade. */
+export async function serveConnect(
+  context: BulkContext,
+  taskId: string,
+  query: QueryReader<"connect">,
+  socket: Duplex,
+  head: Uint8Array,
+): Promise<void> {
+  const address = { host: addressOf(context, taskId), port: Number(query.get("port")) };
+  await serveSession(socket, head, async (onOutput) => {
+    const target = createConnection({ ...address, allowHalfOpen: true, noDelay: true });
+    await once(target, "connect", { signal: AbortSignal.timeout(CONNECT_TIMEOUT_MS) }).catch((cause: unknown) => {
+      target.destroy();
+      const reason = reasonOf(cause).includes("ECONNREFUSED")
+        ? "nothing listens on it, or only on localhost"
+        : reasonOf(cause);
+      throw new DavitError("unavailable", `cannot connect to port ${address.port} of the container: ${reason}`, {
+        cause,
+      });
+    });
+    target.on("data", (bytes: Uint8Array) => onOutput("stdout", bytes));
+    return {
+      ...socketControls(target),
+      resize: async () => {},
+      exited: once(target, "end").then(() => 0),
+      close: () => void target.on("error", () => {}).destroy(),
+    };
+  });
+}
+
+function addressOf({ core }: BulkContext, taskId: string): string {
+  const assignment = core.assignments.tasks.get(asId<"task">(taskId));
+  const isRunning = core.view.containers.some(
+    ({ labels, state }) => labels["davit.task"] === taskId && state === "running",
+  );
+  if (assignment === undefined || !isRunning)
+    throw new DavitError("unavailable", `cannot connect to task ${taskId}: it has no running container on this node`);
+  const { networkMode } = assignment.container;
+  if (networkMode === "none") throw new DavitError("invalid_input", "cannot connect: the container has no network");
+  return networkMode === "host" ? "127.0.0.1" : assignment.address;
+}
