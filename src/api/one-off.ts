@@ -108,10 +108,11 @@ class DeferredStream extends Duplex {
     this.#target?.resume();
   }
 
-  override _write(chunk: Buffer, encoding: BufferEncoding, done: () => void): void {
+  override _write(chunk: Buffer, _encoding: BufferEncoding, done: () => void): void {
     // A failed write is ignored, because the command may exit without reading its input.
-    if (this.#target !== undefined) this.#target.write(chunk, () => done());
-    else this.#pendingWrite = () => this._write(chunk, encoding, done);
+    const write = (): void => void this.#target?.write(chunk, () => done());
+    if (this.#target === undefined) this.#pendingWrite = write;
+    else write();
   }
 
   override _destroy(error: Error | null, done: (error: Error | null) => void): void {

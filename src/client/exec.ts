@@ -1,4 +1,5 @@
-// Opens streams to containers: commands, one-off containers, copies of files, and TCP connections. Input and output travel as exec frames over a WebSocket.
+// Opens streams to containers: commands, one-off containers, copies of files, and TCP connections. Input and output
+// travel as exec frames over a WebSocket.
 
 import { DavitError } from "../core/model/errors.ts";
 import { ACK_HEADER, encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "../core/protocol/exec-frames.ts";

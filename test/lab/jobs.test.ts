@@ -227,3 +227,25 @@ test("a deploy with invalid schedules and circular job dependencies reports ever
   expect(await cluster.coordinator.json<readonly JobView[]>(["job", "ls"])).toEqual([]);
   await stack.mustDeploy({ one: script("true") });
 });
+
+test("davit run pipes data into a service's volume, cp reads it, and a killed davit run leaves no container", async () => {
+  const { coordinator } = cluster;
+  await use("console").mustDeploy(
+    { db: { image: stack.image("v1"), stop_grace_period: "1s", volumes: ["data:/data"] } },
+    ["data"],
+  );
+  const written = await coordinator.cli(["run", "console_db", "sh", "-c", "cat > /data/dump; exit 7"], {
+    stdin: "rows",
+  });
+  expect(written.exitCode).toBe(7);
+  expect(await coordinator.must(["cp", "console_db:/data/dump", "-"])).toContain("rows");
+  const kill = new AbortController();
+  await coordinator.cli(["run", "console_db", "sh", "-c", "echo started; sleep 600"], {
+    kill: kill.signal,
+    onOutput: (text) => void (text.includes("started") && kill.abort()),
+  });
+  await waitUntil("only the service's container is left", 20_000, async () => {
+    const lists = await Promise.all(cluster.nodes.map((node) => lab.containers(node, "davit.stack=console", true)));
+    return lists.flat().length === 1;
+  });
+});

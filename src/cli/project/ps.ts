@@ -37,8 +37,8 @@ export const ps = buildCommand<Flags, string[], CliContext>({
     },
   },
   async func({ all, node, json, ...project }, ...names) {
-    const client = await this.client();
     const isSelected = await taskFilter(this, project, names);
+    const client = await this.client();
     const tasks = (await client("GET /v1/tasks", { all, ...(node === undefined ? {} : { node }) })).filter(isSelected);
     if (json) printJson(this, tasks);
     else printTasks(this, tasks);
@@ -56,6 +56,8 @@ async function taskFilter(
     const [service] = await findServices(context, flags, []);
     return ({ stack }) => stack === service?.stack;
   }
+  // The Compose file may choose the cluster, so it is read before the first request.
+  await findProject(context, flags);
   const client = await context.client();
   const stacks = hasProjectFlag ? [] : (await client("GET /v1/stacks")).filter(({ name }) => names.includes(name));
   const serviceNames = names.filter((name) => !stacks.some((stack) => stack.name === name));

@@ -75,6 +75,7 @@ export async function attachUntilExit(
     context.process.exitCode = await stream.exited;
   } finally {
     detach();
+    stream.close();
   }
 }
 

@@ -64,7 +64,9 @@ export function createOneOff(ref: string, options: OneOffOptions): Command<Servi
   };
 }
 
-/** Leaves out everything that makes a service reachable, keeps it running, or ties it to the tasks of other services. */
+/**
+ * Leaves out everything that makes a service reachable, keeps it running, or ties it to the tasks of other services.
+ */
 function oneOffSpec(
   name: string,
   { stack, links, template, update, rollback }: ServiceSpec,

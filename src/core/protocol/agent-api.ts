@@ -44,7 +44,9 @@ export type ExecQuery = {
   readonly env?: string;
 };
 
-/** The first line of the request body of `hostCommand`, as JSON. The rest of the body is the command's standard input. */
+/**
+ * The first line of the request body of `hostCommand`, as JSON. The rest of the body is the command's standard input.
+ */
 export type HostCommandHeader = { readonly argv: readonly string[]; readonly timeoutMs: number };
 export type HostCommandResult = { readonly exitCode: number; readonly stdout: string; readonly stderr: string };
 

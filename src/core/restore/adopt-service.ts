@@ -270,17 +270,19 @@ function withNewestVersion(
 
 /**
  * Raises the replica count to cover all running tasks, and allocates a missing virtual address. `asleep` is the reduced
- * replica count of a service that is scaled down while idle; it is dropped if more tasks run.
+ * replica count of a service that is scaled down while idle; it is dropped if more tasks run. A service with running
+ * tasks is not stopped.
  */
 function withReplicas(draft: AdoptionDraft, service: Service, allTasks: readonly FoundTask[]): Service {
-  const { mode, asleep: idleReplicas, ...rest } = service;
+  const { mode, asleep: idleReplicas, stopped, ...rest } = service;
   const highestSlot = Math.max(...allTasks.map(({ assignment }) => assignment.slot));
   const adoptedMode =
     mode.kind === "replicated" && mode.replicas < highestSlot ? { ...mode, replicas: highestSlot } : mode;
   const isAsleep = idleReplicas !== undefined && idleReplicas >= highestSlot;
   const version = draft.state.serviceVersion.get(versionKey(service.id, service.version));
   const needsAddress = service.address === undefined && version !== undefined && needsVirtualAddress(version.spec);
-  if (adoptedMode === mode && isAsleep === (idleReplicas !== undefined) && !needsAddress) return service;
+  if (adoptedMode === mode && isAsleep === (idleReplicas !== undefined) && !needsAddress && stopped !== true)
+    return service;
   return {
     ...rest,
     mode: adoptedMode,

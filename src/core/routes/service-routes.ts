@@ -111,7 +111,10 @@ function namedPortsOf(ports: readonly PortSpec[]): ServiceRoutes["namedPorts"] {
   return [...portsByName.values()];
 }
 
-/** Resolves the allowed callers to service IDs. A caller that does not exist is left out until it is created. One-off containers count as their service. */
+/**
+ * Resolves the allowed callers to service IDs. A caller that does not exist is left out until it is created. One-off
+ * containers count as their service.
+ */
 function policyRulesOf(state: State, policy: readonly AllowedCaller[]): readonly PolicyRule[] {
   const byName = new Map([...state.service.values()].map((service) => [service.name, service.id]));
   const oneOffs = [...state.service.values()].filter(({ oneOffOf }) => oneOffOf !== undefined);
