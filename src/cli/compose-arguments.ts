@@ -76,7 +76,13 @@ export function moveGlobalFlags(args: readonly string[]): readonly string[] {
     return [...words, ...[...moved.flat(), ...rest].map((arg) => arg.replace(/^--project-name(?==|$)/, "--name"))];
   if (!PROJECT_COMMANDS.includes(command) && command !== "stack rollback") return args;
   // These commands act on the deployed services, whichever profile they came from.
-  return [...words, ...moved.filter(([flag]) => flag !== "--profile").flat(), ...rest];
+  return [...words, ...moved.filter(([flag]) => flag !== "--profile").flat(), ...separateValues(rest)];
+}
+
+/** Turns `-n100` and `-uroot` into two arguments each, except after `--`. */
+function separateValues(args: readonly string[]): readonly string[] {
+  const end = args.includes("--") ? args.indexOf("--") : args.length;
+  return args.flatMap((arg, index) => (index < end ? /^(-[enpuw])=?(.+)$/s.exec(arg)?.slice(1) : undefined) ?? arg);
 }
 
 /** Throws `invalid_input` for a flag of Docker Compose that the command lacks. `args` ends before any `--`. */

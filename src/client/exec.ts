@@ -178,7 +178,7 @@ class ExecOutput {
         "unavailable",
         `the connection closed before the command finished${reason === "" ? "" : `: ${reason}`}`,
         {
-          hint: "a command of davit exec may still run in its container; davit ps shows the containers",
+          hint: "a command of davit exec may still run in its container. A container of davit run is stopped",
         },
       ),
     );

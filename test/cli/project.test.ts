@@ -274,7 +274,7 @@ test("logs merges the services in the order of time, also after they were stoppe
   expect((await davit("logs --tail all")).stdout).toMatch(
     /^shop_a.1@n\d \| line 1\nshop_b.1@n\d \| line 2\nshop_a.1@n\d \| line 3\n$/,
   );
-  expect((await davit("logs --no-log-prefix --no-color b")).stdout).toBe("line 2\n");
+  expect((await davit("logs -n5 --no-log-prefix --no-color b")).stdout).toBe("line 2\n");
 });
 
 test("an ingress route without a port uses the service's only port", async () => {

@@ -109,6 +109,6 @@ function unknownServiceError(name: string, stack: string | undefined, members: r
   return new DavitError(
     "not_found",
     `stack ${stack} has no service '${name}'${closest === undefined ? "" : `; did you mean ${closest}?`}`,
-    { hint: `its services are ${names.join(", ")}. A new service must be deployed first: davit deploy ${name}` },
+    { hint: `its services are ${names.join(", ")}. A new service must be deployed first, with davit deploy` },
   );
 }

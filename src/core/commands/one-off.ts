@@ -56,7 +56,10 @@ export function createOneOff(ref: string, options: OneOffOptions): Command<Servi
     };
     const changeSet = new ChangeSet();
     changeSet.create("service", record);
-    changeSet.change({ op: "put", kind: "serviceVersion", record: versionRecord(id, 1, spec, "created", context) });
+    // The copy keeps what the version has recorded about its image, so that the same code runs.
+    const { outcome: _outcome, ...recorded } = version;
+    const copy = { ...recorded, ...versionRecord(id, 1, spec, "created", context) };
+    changeSet.change({ op: "put", kind: "serviceVersion", record: copy });
     // Arguments may contain passwords, so only the program is recorded.
     const program = options.entrypoint?.[0] ?? options.command?.[0] ?? "the service's command";
     changeSet.event(serviceEvent("service.created", record, `runs ${program} once`));
