@@ -317,6 +317,20 @@ test("`volume move` exits with an error when the move is given up after three fa
   expect(backend.model.state.volumeTransfer.size).toBe(0);
 });
 
+test("`volume move` refuses a node without space, and passes it over if no node is named", async () => {
+  const { backend, client } = await serveShop();
+  for (const name of ["n2", "n3"]) join(backend, name);
+  const fullNodes = new Set(["n2", "n3"]);
+  backend.refuseMove = (node) => {
+    if (fullNodes.has(node)) throw new DavitError("conflict", `${node} is full`, { kind: "no_space" });
+  };
+  const move = (body: { node?: string }) => client("POST /v1/volumes/{ref}/move", { ref: "shop_data", body });
+  await expect(move({})).rejects.toThrow(/n2: its disk has no space.*n3: its disk has no space/);
+  fullNodes.delete("n3");
+  await expect(move({ node: "n2" })).rejects.toThrow("n2 is full");
+  expect((await move({})).transfer?.to).toBe("n3");
+});
+
 test("`volume ls` shows a volume move that is in progress, and the reason when it is failing", async () => {
   const { client, failTry } = await serveMove();
   const cli = new Harness({ client });

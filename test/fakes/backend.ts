@@ -81,7 +81,7 @@ class FakeCluster {
   /** The error that reading a volume throws after it has returned the data. */
   readFailure: DavitError | undefined;
   /** Throws to simulate that the nodes reject a volume move. */
-  refuseMove: () => void = () => undefined;
+  refuseMove: (targetNode: string) => void = () => undefined;
   /** The backups of a volume. */
   snapshotsOf: (volume: string) => readonly { readonly id: string; readonly atMs: number; readonly bytes?: number }[] =
     () => [];
@@ -231,7 +231,7 @@ class FakeCluster {
         },
         discard: async (node, { name }) => void archives.delete(`${node.name}/${name}`),
       },
-      transfers: { checkMove: async () => this.refuseMove() },
+      transfers: { checkMove: async ({ to }) => this.refuseMove(this.model.state.node.get(to)?.name ?? "") },
       backups: {
         snapshots: async (volume) => this.snapshotsOf(this.model.state.volume.get(volume)?.name ?? ""),
         sourceSnapshots: async ({ volume }) => this.snapshotsOf(volume),

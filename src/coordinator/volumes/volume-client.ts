@@ -1,12 +1,14 @@
 // Measures, exports, imports and moves the data of volumes on nodes, through their agents.
 
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import { parseStagingName, stagingName } from "../../core/model/staging-volume.ts";
 import { withholdEndUntilSuccess } from "../../core/protocol/tar-validation.ts";
+import type { VolumeRequest } from "../../core/protocol/volume-operations.ts";
 import type { CopyNames, ImportedArchive } from "../../core/protocol/volume-transfer-calls.ts";
 import { listVolumes, volumeSizes } from "../../ssh/volumes/host-volumes.ts";
 import type { HostStream } from "../agent-client/host-stream.ts";
+import { finish } from "../agent-client/volume-operations.ts";
 import { type CopyTransports, runPass, verifyCopy } from "./copy-passes.ts";
 import type { NodePipe } from "./legacy/node-pipes.ts";
 
@@ -89,10 +91,7 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
         });
       uploads.add(names.staging);
       try {
-        return await operations.call(node, "importArchive", { ...names, mayDeletePrevious }, { input: archive });
-      } catch (error) {
-        await operations.call(node, "discardStaging", names).catch(() => undefined);
-        throw error;
+        return await receive(input, node, { ...names, mayDeletePrevious }, archive);
       } finally {
         uploads.delete(names.staging);
       }
@@ -112,6 +111,31 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
     cleanUpSource: async (from, volume) =>
       void (await operations.call(from, "discardListings", namesOf(volume)).catch(() => undefined)),
   };
+}
+
+async function receive(
+  { operations }: CopyTransports,
+  node: Node,
+  request: VolumeRequest<"importArchive">,
+  archive: AsyncIterable<Uint8Array>,
+): Promise<ImportedArchive> {
+  const progress = { isPreviousDataDeleted: false };
+  try {
+    const upload = operations.stream(node, "importArchive", request, { input: archive });
+    return await finish(upload, () => void (progress.isPreviousDataDeleted = true));
+  } catch (cause) {
+    await operations.call(node, "discardStaging", request).catch(() => undefined);
+    if (!progress.isPreviousDataDeleted) throw cause;
+    const code = cause instanceof DavitError ? cause.code : "unavailable";
+    throw new DavitError(
+      code,
+      `${reasonOf(cause)}. The previous data was deleted to make space, so the volume is empty`,
+      {
+        hint: "remove the cause and import again, before you start the volume's services",
+        cause,
+      },
+    );
+  }
 }
 
 async function checkMove(

@@ -81,7 +81,7 @@ export type TransferOperations = {
   exportArchive: { request: { readonly volume: string }; result: null };
   /**
    * Unpacks the input into a new staging volume. With `mayDeletePrevious`, it deletes the volume's files if the disk
-   * has no space for both.
+   * has no space for both. It outputs one byte before that, so that the user learns of it even if the upload breaks.
    */
   importArchive: { request: CopyNames & { readonly mayDeletePrevious: boolean }; result: ImportedArchive };
 };

@@ -272,4 +272,11 @@ describe("an import", () => {
     expect(await receive(true)).toEqual({ replacedFiles: 1, isPreviousDataDeleted: true });
     expect(to.sh(`ls ${DATA}; ls ${INCOMING}`)).toBe("new");
   });
+
+  test("that fails after it has deleted the previous data says so", async () => {
+    mountDisk(to, "size=60m");
+    to.sh(`mkdir -p ${DATA}; head -c 54M /dev/zero > ${DATA}/old; head -c 20M /dev/zero > new; tar -cf new.tar new`);
+    const cutOff = validateTarStream("import", chunksOf(readFileSync(`${to.root}/new.tar`).subarray(0, 16_000_000)));
+    await expect(volumes.receive(to.node, VOLUME, cutOff, true)).rejects.toThrow(/cut off.*the volume is empty/);
+  });
 });

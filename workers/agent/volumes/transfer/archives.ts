@@ -68,6 +68,7 @@ export const importArchive: VolumeOperation<"importArchive"> = async (context, r
     if (!mayDeletePrevious) throw noSpaceForBothError();
     await checkUnused(context, volume);
     isPreviousDataDeleted = true;
+    await context.output(Uint8Array.of(1));
     await mustRunProgram("cannot delete the previous data", [
       "find",
       await dataPathOf(context, volume),
@@ -86,8 +87,7 @@ export const importArchive: VolumeOperation<"importArchive"> = async (context, r
     return { replacedFiles, isPreviousDataDeleted };
   } catch (error) {
     await discardStaging(context, staging);
-    if (!isPreviousDataDeleted || !(error instanceof DavitError)) throw error;
-    throw new DavitError(error.code, `${error.message}. The previous data was deleted to make space`, error);
+    throw error;
   }
 };
 
