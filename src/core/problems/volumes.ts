@@ -126,7 +126,8 @@ function replicaProblem({ copy: replica }: VolumeView): ProblemDetails | undefin
 
 function backupRemedy(name: string, operation: keyof typeof OPERATION_NOUNS, message: string): string {
   if (isRepositoryDamage(message)) return `The repository is damaged, and ${DAMAGE_ADVICE}.`;
-  if (message.includes("--force")) return "The existing backups are unchanged. Run one of these commands.";
+  if (message.includes(`davit volume backup ${name} --force`))
+    return "The existing backups are unchanged. Run one of these commands.";
   if (operation === "backup" && message.includes("unable to open config file"))
     return `The repository cannot be opened, and davit does not create it again. Make it reachable, then run davit volume backup ${name}. To start a new one, name another path in x-davit.backup.repository or with --to.`;
   if (operation === "restore")
