@@ -70,14 +70,14 @@ test("after its host is lost, a service starts from a consistent volume replica,
   expect(more).toBeGreaterThan(one);
   expect(second.copy?.message).toBeUndefined();
   await copiedSince("auto_data");
-  expect((await coordinator.cli(["volume", "promote", "kept_data"])).stderr).toContain(
+  expect((await coordinator.cli(["volume", "promote", "kept_data", "--yes"])).stderr).toContain(
     "n1 answers, and has newer data",
   );
   await lab.crash("n1");
   await waitUntil("the loss is noticed", 60_000, async () =>
     (await kept.tasks("db")).some(({ reason }) => reason.includes("its data is on n1, which is down")),
   );
-  const promoted = await coordinator.cli(["volume", "promote", "kept_data"]);
+  const promoted = await coordinator.cli(["volume", "promote", "kept_data", "--yes"]);
   expect(promoted.stderr).toMatch(/the copy of kept_data on n\d is \d+ \w+ old: what was written later is only on n1/);
   expect(promoted.stdout).toContain(`kept_empty is used on ${other} from now on`);
   await kept.untilRunning("db", 1, 60_000, [other]);
