@@ -51,7 +51,8 @@ export class VolumeInventoryController extends Controller {
         reading === undefined ||
         reading.key !== keys.get(node.id) ||
         clock.bootMs() - reading.bootMs >= REFRESH_INTERVAL_MS;
-      if (isDue && presence.get(node.id) === "ready") this.jobs.run(node.id, () => this.#read(node), "read");
+      if (isDue && presence.get(node.id) === "ready")
+        this.jobs.run(node.id, () => this.#read(node, keys.get(node.id)), "read");
     }
     if (this.#reviewedRevision !== queue.revision) await this.#review();
     return CHECK_INTERVAL_MS;
@@ -80,9 +81,8 @@ export class VolumeInventoryController extends Controller {
     return new Map(valid.map(([id, { inventory }]) => [id, inventory]));
   }
 
-  async #read(node: Node): Promise<Retry | undefined> {
-    const { queue, clock } = this.context;
-    const [key, bootMs] = [inventoryKeys(queue.state).get(node.id), clock.bootMs()];
+  async #read(node: Node, key: string | undefined): Promise<Retry | undefined> {
+    const bootMs = this.context.clock.bootMs();
     return await this.#call(node, "cannot list the volumes of a node", async () => {
       this.#readings.set(node.id, { key, bootMs, inventory: await this.#input.store.list(node) });
     });

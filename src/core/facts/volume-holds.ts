@@ -29,8 +29,12 @@ export function volumeHold(state: State, volume: Volume): VolumeHold | undefined
       reason: `newer data may be on ${conflict.nodes.join(", ") || "a node that has not answered"}`,
       hint: `bring that node back, or add it again with davit node add. If it is gone for good, compare the copies in davit volume ls, and choose one: ${choose}`,
     };
+  const nodes = conflict?.nodes ?? [];
   return {
-    reason: `the copies on ${conflict?.nodes.join(" and ")} may each have writes that the other lacks`,
+    reason:
+      nodes.length > 1
+        ? `the copies on ${nodes.join(" and ")} may each have writes that the other lacks`
+        : `the history on ${nodes.join()} says that the data there is not the current data`,
     hint: `compare the copies in davit volume ls, and choose one: ${choose}. The others stay until davit volume prune`,
   };
 }

@@ -71,14 +71,14 @@ function missingDataProblem(volume: VolumeView, ageMsOf: AgeOf): ProblemDetails 
   };
 }
 
-function unplacedReplicaProblem({ copy: replica, noCopyReason }: VolumeView): ProblemDetails | undefined {
+function unplacedReplicaProblem({ copy: replica, noCopyReason, oldOn }: VolumeView): ProblemDetails | undefined {
   if (noCopyReason === undefined) return undefined;
   return {
     kind: "volume_copy_unplaced",
     severity: "warning",
     summary: replica === undefined ? "has no second copy" : `cannot use its second copy on ${replica.node}`,
     reason: noCopyReason,
-    remedy: "Provide another node on which its services can run, or remove x-davit.copies.",
+    remedy: `${oldOn === undefined ? "Provide" : "Delete its old copies with davit volume prune, provide"} another node on which its services can run, or remove x-davit.copies.`,
   };
 }
 

@@ -23,10 +23,15 @@ export function holdVolumes(backup: State, reports: NodeReports, adoption: Adopt
   for (const id of state.volumeTransfer.keys()) changes.push({ op: "delete", kind: "volumeTransfer", id });
   for (const { arrivedAtMs, stagedHistories: _histories, ...record } of state.volumeCopy.values())
     if (arrivedAtMs !== undefined) changes.push({ op: "put", kind: "volumeCopy", record });
+  // A restore of a volume may have completed long ago. Repeating it would replace newer data.
+  const restores = [...state.volumeBackup.values()].filter(({ run }) => run?.kind === "restore");
+  for (const { run: _run, ...record } of restores) changes.push({ op: "put", kind: "volumeBackup", record });
   const silentNodes = nodes.filter(({ id, confirmedDeadAtMs }) => !reports.has(id) && confirmedDeadAtMs === undefined);
   const notes = [...adoption.notes];
-  if (state.volumeTransfer.size > 0)
-    notes.push("the moves and imports of volumes that were in progress at the time of the backup are cancelled");
+  if (state.volumeTransfer.size + restores.length > 0)
+    notes.push(
+      "the moves, imports and restores of volumes that were in progress at the time of the backup are cancelled",
+    );
   if (silentNodes.length > 0 && state.volume.size > 0)
     notes.push(
       `no new task gets a volume until ${silentNodes.map(({ name }) => name).join(", ")} ${silentNodes.length === 1 ? "has" : "have"} answered, because newer data may be there. If a node is gone for good: davit node confirm-dead NODE`,

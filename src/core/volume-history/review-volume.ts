@@ -32,8 +32,12 @@ export type Review = {
 export function reviewVolume(review: Review, volume: Volume, isAfterRestore: boolean): void {
   const { state, inventories, changeSet } = review;
   const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
-  const copies = copiesOf(inventories, volume.name);
-  const isPinSuspect = isAfterRestore || pin.conflict?.kind === "missing";
+  // Data that waits for its deletion may be that of an earlier volume with this name.
+  const deletions = state.volumeDeletion.get(volume.name)?.copies ?? [];
+  const copies = copiesOf(inventories, volume.name).filter(
+    ({ nodeId }) => !deletions.some((deletion) => deletion.nodeId === nodeId),
+  );
+  const isPinSuspect = isAfterRestore || pin.conflict?.kind === "missing" || isPlacedOnLeftover(pin, copies);
   if (transferOf(state, volume.id) !== undefined || copies.some(({ isMounted }) => isMounted === true)) return;
   let next = pin;
   if (isMountedGlobally(state, volume)) next = withoutConflict(pin);
@@ -44,6 +48,17 @@ export function reviewVolume(review: Review, volume: Volume, isAfterRestore: boo
     next = withReportedCopies(review, volume, applyChoice(review, volume, pin, copies, choice), copies);
   }
   if (!deepEqual(putPin(next), putPin(pin))) changeSet.change(putPin(next));
+}
+
+/** Whether the scheduler has placed a new volume on a replica or on stale data that `volume rm --keep-data` left. */
+function isPlacedOnLeftover(
+  { nodeIds, lineage, madeOn, isRenewed, conflict }: VolumePin,
+  copies: readonly DataCopy[],
+): boolean {
+  if (lineage !== undefined || madeOn !== undefined || isRenewed !== undefined || conflict !== undefined) return false;
+  return copies.some(
+    ({ nodeId, history }) => nodeIds.includes(nodeId) && history !== undefined && history.role !== "primary",
+  );
 }
 
 function withoutConflict({ conflict: _conflict, ...pin }: VolumePin): VolumePin {
@@ -142,13 +157,10 @@ function withReportedCopies(
   { isMissing: wasMissing, oldUsedAtMs: previousTimes = {}, ...pin }: VolumePin,
   copies: readonly DataCopy[],
 ): VolumePin {
-  const deletions = state.volumeDeletion.get(name)?.copies ?? [];
-  const others = copies.filter(
-    ({ nodeId }) => !pin.nodeIds.includes(nodeId) && !deletions.some((deletion) => deletion.nodeId === nodeId),
-  );
+  const others = copies.filter(({ nodeId }) => !pin.nodeIds.includes(nodeId));
   const superseded = others.filter(({ history }) =>
     history === undefined
-      ? pin.conflict !== undefined && pin.conflict.kind === "diverged"
+      ? pin.conflict?.kind === "diverged"
       : pin.conflict !== undefined || includesGeneration(pin.lineage, history.lineage.generation),
   );
   const listed = (pin.old ?? []).filter((nodeId) => !isAbsent(inventories, nodeId, name));

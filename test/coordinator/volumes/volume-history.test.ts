@@ -2,10 +2,12 @@
 // superseded data, and no write may disappear from all disks.
 
 import { expect, test } from "vitest";
+import { removeService } from "../../../src/core/commands/services.ts";
 import { confirmDead } from "../../../src/core/commands/nodes.ts";
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
 import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
-import { removeStaleData } from "../../../src/core/commands/volumes/volumes.ts";
+import { stageOfBackup } from "../../../src/core/commands/volumes/due-backups.ts";
+import { removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
 import { clusterOf } from "../../../src/core/facts/nodes.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
@@ -245,4 +247,51 @@ test("without a restore, a task does not wait for another node that is down", as
   cluster.shop.world.state.task.clear();
   cluster.shop.settle();
   expect(await cluster.write("b")).toEqual(["a", "b"]);
+});
+
+test("a restore cancels the volume work of the backup, and backups wait while a volume is on hold", async () => {
+  const cluster = await started();
+  const backup = copyState(cluster.backUp());
+  const id = asId<"volume">(cluster.view().id);
+  const run = { id: asId<"backupRun">("r"), kind: "restore", sinceMs: 0 } as const;
+  backup.volumeBackup.set(id, { id, run });
+  backup.volumeTransfer.set("t", { id: asId("t"), volumeIds: [id], from: asId("n1"), to: asId("n2"), startedAtMs: 0 });
+  cluster.setReady("n2", false);
+  await cluster.restore(backup);
+  const { state } = cluster.shop.world;
+  expect([state.volumeTransfer.size, state.volumeBackup.get(id)]).toEqual([0, { id }]);
+  expect(stageOfBackup(cluster.worldOf(state), { id }, { ...run, kind: "backup" })).toEqual({
+    kind: "wait",
+    reason: "the coordinator was restored, and n2 may have newer data",
+  });
+});
+
+test("a volume that is deployed again after `volume rm --keep-data` does not start on an old copy", async () => {
+  const cluster = await started();
+  await cluster.move("n2");
+  await cluster.write("b");
+  await cluster.run(removeService({ ref: "shop_db" }));
+  await cluster.run(removeVolume("data"));
+  cluster.shop.deploy();
+  await expect(cluster.write("lost")).rejects.toThrow("is an old copy");
+  // The model's agent starts every task, which records the volume as created. A real one has refused it.
+  const id = asId<"volume">(cluster.view().id);
+  cluster.shop.world.state.volumePin.set(id, { id, nodeIds: [asId("n1")] });
+  await cluster.wait();
+  expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
+});
+
+test("data that waits for its deletion does not conflict with a new volume of the same name", async () => {
+  const cluster = await started();
+  await cluster.run(removeService({ ref: "shop_db" }));
+  cluster.setReady("n1", false);
+  await cluster.run(removeVolume("data", true));
+  const { volumeDeletion } = cluster.shop.world.state;
+  volumeDeletion.set("data", { id: "data", askedAtMs: 0, copies: [{ nodeId: asId("n1"), wasUsed: true }] });
+  cluster.shop.deploy();
+  await cluster.write("new");
+  cluster.setReady("n1", true);
+  await cluster.wait();
+  expect(cluster.view()).toMatchObject({ nodes: ["n2"] });
+  expect(cluster.view().hold).toBeUndefined();
 });

@@ -185,7 +185,7 @@ function prepareVolume(input: PlanInput, volume: VolumeAssignment, run: TaskRun)
       if (volume.mustExist) {
         return {
           kind: "rejected",
-          reason: `volume ${name} is gone from ${nodeName}, where its data was: davit status shows how to get it back`,
+          reason: `volume ${name} is gone from ${nodeName}, where its data was: use its second copy (davit volume promote ${name}) or a backup (davit volume restore ${name}) if it has one. As a last resort, start with an empty one: davit volume forget ${name} --node ${nodeName}`,
         };
       }
       // Fetch the volume's initial contents first.

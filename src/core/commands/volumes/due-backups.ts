@@ -4,6 +4,7 @@
 
 import { withoutExpiredFailure } from "../../facts/volume-backups.ts";
 import { transferOf, uncopyableReason } from "../../facts/volume-transfers.ts";
+import { volumeHold } from "../../facts/volume-holds.ts";
 import { type BackupRepository, parseRepository } from "../../model/backup-repository.ts";
 import type { IdSource, NodeId } from "../../model/ids.ts";
 import type { JobSchedule, NextRunTime } from "../../model/job.ts";
@@ -156,6 +157,9 @@ export function stageOfBackup(world: World, record: VolumeBackup, run: BackupRun
   const [nodeId, ...otherNodeIds] = run.nodeId === undefined ? nodeIds : [run.nodeId];
   if (nodeId === undefined) return fail("no node has its data yet");
   if (otherNodeIds.length > 0) return fail(`it has separate data on each of ${nodeIds.length} nodes`);
+  // Backups of superseded data would displace good ones.
+  const hold = volumeHold(state, volume);
+  if (hold !== undefined && run.kind === "backup") return { kind: "wait", reason: hold.reason };
   if (transferOf(state, record.id) !== undefined)
     return { kind: "wait", reason: "a transfer of its data is in progress" };
   if (run.kind === "backup") return repositoryStage(world, record, nodeId, "write");

@@ -19,7 +19,7 @@ import { activatedHistory, checkReplaceable, historyWithRole, isDisposable, repl
 import type { VolumeDisk } from "./volume-disk.ts";
 
 /** How often the time of use is saved while a container has the volume. Each save syncs the disk. */
-const USE_RECORD_INTERVAL_MS = 300_000;
+const USE_RECORD_INTERVAL_MS = 60_000;
 
 export type VolumeStoreInput = {
   readonly volumes: EngineVolumes;

@@ -1,0 +1,81 @@
+// Tests the commands that choose which data a volume's services use, and what davit says about second copies.
+
+import { expect, test } from "vitest";
+import { asId, type VolumeId } from "../../src/core/model/ids.ts";
+import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
+import { deploy, serve, type Serving } from "../api/serving.ts";
+import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { Harness } from "./harness.ts";
+
+const [N1, N2] = [asId<"node">("n1"), asId<"node">("n2")];
+const SHOP = stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]);
+
+/** The volume is in use on n1, and n2 has a copy of it. */
+async function serveShop(): Promise<Serving & { readonly id: VolumeId }> {
+  const serving = await serve();
+  const { model } = serving.backend;
+  for (const name of ["n1", "n2"]) model.node(name);
+  for (const [id, status] of model.state.nodeStatus)
+    model.state.nodeStatus.set(id, { ...status, protocol: PROTOCOL_VERSION });
+  await deploy(serving.client, SHOP);
+  serving.backend.run(10_000);
+  const [{ id } = expect.fail("no volume")] = model.state.volume.values();
+  const oldUsedAtMs = { n2: model.nowMs - 7_200_000 };
+  model.state.volumePin.set(id, { id, nodeIds: [N1], madeOn: [N1], old: [N2], oldUsedAtMs });
+  return { ...serving, id };
+}
+
+test("`volume ls` dates an old copy, and `volume use` restarts the running service on it", async () => {
+  const { backend, client } = await serveShop();
+  const cli = new Harness({ client, nowMs: backend.model.nowMs });
+  await cli.run("volume", "ls");
+  expect(cli.stdout).toMatch(/n1, n2 \(old copy, used (2 h|120 min) ago\)/);
+  expect(await cli.run("volume", "use", "shop_data", "--node", "n2"), cli.stderr).toBe(0);
+  expect(cli.stdout).toContain("shop_data is used on n2 from now on; the data on n1 stays until davit volume prune");
+  backend.run(20_000);
+  const tasks = [...backend.model.state.task.values()].filter(({ desired }) => desired === "running");
+  expect(tasks.map(({ nodeId }) => nodeId)).toEqual([N2]);
+});
+
+test("`volume use` refuses without a node, and on a node that has no copy or does not answer", async () => {
+  const { backend, client, id } = await serveShop();
+  const cli = new Harness({ client });
+  await cli.run("volume", "use", "shop_data");
+  expect(cli.stderr).toContain("name the node that has the copy to use");
+  backend.goneVolumes = ["shop_data"];
+  await cli.run("volume", "use", "shop_data", "--node", "n2");
+  expect(cli.stderr).toContain("that node has no such data");
+  backend.model.lose(N2);
+  await cli.run("volume", "use", "shop_data", "--node", "n2");
+  expect(cli.stderr).toContain("n2 does not answer");
+  expect(backend.model.state.volumePin.get(id)?.nodeIds).toEqual([N1]);
+});
+
+test("without a terminal, `volume promote` needs --yes", async () => {
+  const { backend, client, id } = await serveShop();
+  backend.model.state.volumeCopy.set(id, { id, volumeIds: [id], nodeId: N2, atMs: backend.model.nowMs });
+  backend.model.lose(N1);
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", "promote", "shop_data")).not.toBe(0);
+  expect(cli.stderr).toContain("run the command again with --yes");
+  expect(backend.model.state.volumePin.get(id)?.nodeIds).toEqual([N1]);
+});
+
+test("`node drain` and `node rm` name the second copies on the node", async () => {
+  const { backend, client, id } = await serveShop();
+  backend.model.state.volumeCopy.set(id, { id, volumeIds: [id], nodeId: N2, atMs: backend.model.nowMs });
+  for (const command of ["drain", "rm"]) {
+    const cli = new Harness({ client, answers: ["n"] });
+    await cli.run("node", command, "n2");
+    expect(cli.stderr).toContain("n2 has the second copy of shop_data");
+  }
+});
+
+test("a deployment warns if no second node can take a volume's copy", async () => {
+  const { backend, client } = await serve();
+  const stack = { ...SHOP, volumes: SHOP.volumes.map((volume) => ({ ...volume, copy: {} })) };
+  backend.model.node("n1");
+  expect(JSON.stringify(await deploy(client, stack))).toContain("volume shop_data gets no second copy");
+  backend.model.node("n2");
+  expect(JSON.stringify(await deploy(client, stack))).not.toContain("second copy");
+});
