@@ -5,7 +5,7 @@ import type { OpenAPIHono, z } from "@hono/zod-openapi";
 import type { Next } from "hono";
 import type { Access, AnyEndpoint, ParamsOf } from "../contract/endpoint.ts";
 import type { Infer } from "../contract/infer.ts";
-import { isAllowed, mayDeployAnyStack } from "../auth/roles.ts";
+import { isAllowed, mayDeployAnyStack, roleOfScopes, stackOfScopes } from "../auth/roles.ts";
 import { auditEntry, type Command, withAudit } from "../core/commands/command.ts";
 import type { IfMatch } from "../core/commands/change-set.ts";
 import { DavitError } from "../core/model/errors.ts";
@@ -159,7 +159,20 @@ export function requireStackAccess(
   stack: string | undefined,
 ): void {
   if (isAllowed(actor.scopes, "api:deploy", stack)) return;
-  throw auditedForbiddenError(deps, actor, action, stack ?? "no stack");
+  const error = auditedForbiddenError(deps, actor, action, stack ?? "no stack");
+  const ownStack = stackOfScopes(actor.scopes);
+  if (ownStack === undefined) throw error;
+  const target = stack === undefined ? "this request names no stack" : `this is ${stack}`;
+  throw new DavitError(
+    "forbidden",
+    `permission denied: the token '${actor.name}' is for the stack ${ownStack}, but ${target}`,
+    {
+      hint:
+        stack === undefined && action.startsWith("image.")
+          ? `add --stack ${ownStack}`
+          : `use another token: davit token create NAME --role deployer${stack === undefined ? "" : ` --stack ${stack}`}`,
+    },
+  );
 }
 
 function auditedForbiddenError(deps: ApiDependencies, actor: Actor, action: string, subject: string): DavitError {
@@ -167,7 +180,7 @@ function auditedForbiddenError(deps: ApiDependencies, actor: Actor, action: stri
   deps.backend.auditRefusal(auditEntry({ actor: actor.name, action, subject, outcome: "refused", message }));
   return new DavitError(
     "forbidden",
-    `permission denied: the token '${actor.name}' is not allowed to do this (${action})`,
+    `permission denied: the token '${actor.name}' is not allowed to do this, because its role is ${roleOfScopes(actor.scopes)}`,
     {
       hint: "use a token with another role: `davit token create --role …`",
     },

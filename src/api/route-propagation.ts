@@ -20,6 +20,8 @@ type Observation = { readonly world: World; readonly revision: number; readonly 
 export class RoutePropagation {
   /** For each service, the time and revision at which it was first seen to be done. */
   readonly #firstDone = new Map<string, Pick<Observation, "revision" | "nowMs">>();
+  /** The services whose routes have reached all nodes. A node may lag again later, because of another service. */
+  readonly #propagated = new Set<string>();
   #isWaiting = false;
 
   /** Whether, in the last evaluation, some service was only waiting for routes. */
@@ -41,12 +43,17 @@ export class RoutePropagation {
     // Routes do not matter for a service that is unfinished, failed or without healthy tasks, nor for a job.
     if (!view.done || !view.ok || view.healthy === 0 || (mode !== undefined && isJobMode(mode))) {
       this.#firstDone.delete(view.serviceId);
+      this.#propagated.delete(view.serviceId);
       return view;
     }
+    if (this.#propagated.has(view.serviceId)) return view;
     const firstDone = this.#firstDone.get(view.serviceId) ?? { revision, nowMs };
     this.#firstDone.set(view.serviceId, firstDone);
     const laggingNodes = nodesBehind(world, firstDone.revision).map(({ name }) => name);
-    if (laggingNodes.length === 0) return view;
+    if (laggingNodes.length === 0) {
+      this.#propagated.add(view.serviceId);
+      return view;
+    }
     const names = laggingNodes.join(", ");
     const waitedMs = nowMs - firstDone.nowMs;
     if (waitedMs >= DEREGISTRATION_TIMEOUT_MS)

@@ -30,3 +30,14 @@ export function isAllowed(scopes: readonly string[], required: ApiScope, stack?:
 export function mayDeployAnyStack(scopes: readonly string[]): boolean {
   return scopes.some((scope) => scope === "api:deploy" || scope.startsWith("api:deploy:"));
 }
+
+/** Returns the role that has these scopes. */
+export function roleOfScopes(scopes: readonly string[]): Role {
+  if (scopes.includes("api:admin")) return "admin";
+  return mayDeployAnyStack(scopes) ? "deployer" : "viewer";
+}
+
+/** Returns the stack that these scopes are restricted to, if any. */
+export function stackOfScopes(scopes: readonly string[]): string | undefined {
+  return scopes.find((scope) => scope.startsWith("api:deploy:"))?.slice("api:deploy:".length);
+}

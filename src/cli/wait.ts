@@ -5,11 +5,14 @@ import type { ServiceView } from "../contract/services.ts";
 import type { ProgressView } from "../contract/system.ts";
 import type { TaskView } from "../contract/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";
+import { isJobMode } from "../core/model/service-spec.ts";
 import { type CliContext, printInfo, delay } from "./context.ts";
 import { parseDuration } from "./durations.ts";
 import { OutageTracker, reportDetached } from "./poll.ts";
 import { ProgressPrinter } from "./render/progress.ts";
+import { hasAttemptFailed } from "./render/tasks.ts";
 import { formatDuration } from "./render/units.ts";
+import { RepeatedFailures } from "./repeated-failures.ts";
 
 /** A service to wait for. Its name is kept for display, even after the service is removed. */
 export type AwaitedService = {
@@ -23,7 +26,12 @@ export type AwaitedService = {
   /** A version that the command asked for or left in place. An automatic rollback to it is no failure of the command. */
   readonly acceptedVersion?: number;
 };
-export type WaitOptions = { readonly timeoutMs: number; readonly waitMonitor: boolean };
+export type WaitOptions = {
+  readonly timeoutMs: number;
+  readonly waitMonitor: boolean;
+  /** Stops waiting for a service whose task keeps failing in the same way. */
+  readonly failFast: boolean;
+};
 
 const RECONNECT_INTERVAL_MS = 1_000;
 /** The maximum number of failed tasks that an error lists per service. They usually fail for the same reason. */
@@ -33,7 +41,13 @@ const UNSCHEDULABLE_HINT = "its tasks start as soon as a node can run them; davi
 /** The flags of every command that waits. */
 export const WAIT_FLAGS = {
   detach: { kind: "boolean", brief: "do not wait", default: false },
-  timeout: { kind: "parsed", parse: parseDuration, brief: "how long to wait", default: "5m", placeholder: "TIME" },
+  timeout: {
+    kind: "parsed",
+    parse: parseDuration,
+    brief: "how long to wait (default: 5m)",
+    optional: true,
+    placeholder: "TIME",
+  },
   waitMonitor: {
     kind: "boolean",
     brief: "also wait for update_config.monitor, the time in which a failing task still counts as a failed update",
@@ -50,8 +64,8 @@ export const TRANSFER_TIMEOUT_FLAG = {
   optional: true,
   placeholder: "TIME",
 } as const;
-export const DEFAULT_TIMEOUT_MS = parseDuration(WAIT_FLAGS.timeout.default);
-export type WaitFlags = { readonly detach: boolean; readonly timeout: number; readonly waitMonitor: boolean };
+export const DEFAULT_TIMEOUT_MS = parseDuration("5m");
+export type WaitFlags = { readonly detach: boolean; readonly timeout?: number; readonly waitMonitor: boolean };
 
 /**
  * Returns the service with its current version as the expected version. Waiting fails if it has another version at the
@@ -73,7 +87,11 @@ export async function waitUnlessDetached(
   flags: WaitFlags,
 ): Promise<void> {
   if (flags.detach) return;
-  await waitForServices(context, services, { timeoutMs: flags.timeout, waitMonitor: flags.waitMonitor });
+  await waitForServices(context, services, {
+    timeoutMs: flags.timeout ?? DEFAULT_TIMEOUT_MS,
+    waitMonitor: flags.waitMonitor,
+    failFast: flags.timeout === undefined,
+  });
 }
 
 /**
@@ -174,14 +192,18 @@ async function followProgress(
   const printer = new ProgressPrinter(context);
   const ids = services.map(({ id }) => id);
   const outage = new OutageTracker(context, (line) => printer.printLine(line));
+  const failures = new RepeatedFailures(options.failFast ? expectedVersions(services) : new Map());
   while (!signal.aborted) {
     try {
       const client = await context.client();
       for await (const views of client.progress(ids, { waitMonitor: options.waitMonitor }, signal)) {
         const progress = views.map((view) => withServiceName(view, services));
         outage.end();
-        onProgress(progress);
+        const judgedProgress = failures.apply(progress);
+        onProgress(judgedProgress);
         printer.show(progress);
+        // Other services may wait for the failing one, so the stream would not end.
+        if (judgedProgress.some((view, index) => view.done !== progress[index]?.done)) return;
       }
       return;
     } catch (error) {
@@ -190,6 +212,15 @@ async function followProgress(
     }
     await delay(context, RECONNECT_INTERVAL_MS, signal);
   }
+}
+
+/** Leaves out jobs, which have their own limit of attempts. */
+function expectedVersions(services: readonly AwaitedService[]): ReadonlyMap<string, number> {
+  return new Map(
+    services.flatMap(({ id, expected }) =>
+      expected === undefined || isJobMode(expected.mode) ? [] : [[id, expected.version]],
+    ),
+  );
 }
 
 /** Fills in the service's name, which the coordinator no longer has once the service is removed. */
@@ -224,7 +255,7 @@ function timeoutError({ timeoutMs }: WaitOptions, lastProgress: readonly Progres
  * rollback. "watching" is the monitor period after an update.
  */
 function reportOutcome(context: CliContext, progress: readonly ProgressView[], options: WaitOptions): void {
-  const failedServices = progress.filter((service) => !service.ok);
+  const failedServices = progress.filter((service) => service.done && !service.ok);
   const [first] = failedServices;
   if (first !== undefined) throw notConvergedError(first, failedServices);
   for (const { service, state, message } of progress) {
@@ -233,7 +264,7 @@ function reportOutcome(context: CliContext, progress: readonly ProgressView[], o
   }
   const monitoredServices = progress.filter((service) => service.state === "watching");
   if (monitoredServices.length === 0 || options.waitMonitor) return;
-  const names = monitoredServices.map((service) => `${service.service} (${service.message})`).join(", ");
+  const names = monitoredServices.map(({ service }) => service).join(", ");
   printInfo(context, `done; monitoring continues in the background: ${names}`);
 }
 
@@ -249,8 +280,9 @@ function notConvergedError(first: ProgressView, failedServices: readonly Progres
   const isUnschedulable = failedServices.some((service) => service.state === "unplaceable");
   const moreSuffix = failedServices.length > 1 ? `, and ${failedServices.length - 1} more` : "";
   const name = first.service;
-  // After an automatic rollback, there is nothing to roll back.
-  const rollbackHint = first.state === "rolled_back" ? "" : `, or run davit service rollback ${name}`;
+  // A first deployment has no version to roll back to, and an automatic rollback has already happened.
+  const isFirstVersion = first.tasks.length > 0 && first.tasks.every(({ specVersion }) => specVersion === 1);
+  const rollbackHint = first.state === "rolled_back" || isFirstVersion ? "" : `, or run davit service rollback ${name}`;
   return new DavitError(
     isUnschedulable ? "unplaceable" : "rollout_failed",
     `${name}: ${first.message === "" ? `it is ${first.state}` : first.message}${moreSuffix}`,
@@ -274,7 +306,7 @@ function failureDetails(service: ProgressView): { readonly where: string; readon
 }
 
 function hasProblem(task: TaskView): boolean {
-  const hasFailed = task.state === "failed" || task.state === "rejected" || task.healthy === false;
+  const hasFailed = hasAttemptFailed(task) || task.healthy === false;
   return hasFailed || (task.node === undefined && task.reason !== "");
 }
 

@@ -3,6 +3,7 @@
 
 import { expect, test } from "vitest";
 import { progressView } from "../../src/api/progress.ts";
+import { RoutePropagation } from "../../src/api/route-propagation.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { template, WorldModel } from "../fakes/world-model.ts";
 
@@ -155,4 +156,17 @@ test("when a task is about to be replaced because Docker does not respond, its s
   world.planUntilIdle();
   expect(world.state.task.get(stranded.id)?.waiting).toContain("the task is replaced");
   expect(progressView(world.world(), "web", false)).toMatchObject({ done: false, ok: true });
+});
+
+test("a service whose routes have reached all nodes gets no warning when the nodes later lag because of another service", () => {
+  const model = running();
+  const propagation = new RoutePropagation();
+  const viewAt = (nowMs: number, routesApplied: number) => {
+    const progress = new Map(["n1", "n2"].map((name) => [asId<"node">(name), { workApplied: 0, routesApplied }]));
+    const world = { ...model.world(), progress };
+    return propagation.apply({ world, revision: 9, nowMs }, [progressView(world, "web", false)])[0];
+  };
+  expect(viewAt(0, 5)).toMatchObject({ done: false });
+  expect(viewAt(100, 9)).toMatchObject({ done: true });
+  expect(viewAt(20_000, 5)).toMatchObject({ done: true, message: "every task is healthy" });
 });

@@ -71,6 +71,9 @@ coloured, unless you set \`NO_COLOR\`. Elsewhere each change is one line.
 Commands that change services wait until all tasks are healthy and all connected nodes route to them. Ctrl-C stops the waiting, not the change. The
 monitor period (\`update_config.monitor\`) continues in the background, unless you use \`--wait-monitor\`.
 
+When a new task fails, the command prints its last output. After three equal failures in a row it exits with 6, and davit keeps restarting the task.
+Failures do not count while another service of the stack is starting. With \`--timeout\`, the command waits for that long instead.
+
 ## Exit codes
 
 | code | meaning |

@@ -44,11 +44,11 @@ describe("tables", () => {
     ];
     expect(renderTasks(tasks, NOW_MS)).toBe(
       [
-        "ID            NAME          IMAGE   NODE  STATE               SINCE  HOST PORTS  REASON",
-        "shop_web1xxx  shop_web.1    web:v1  n1    running (healthy)   60 s   8080→80",
-        "shop_web2xxx  shop_web.2    web:v1  n1    failed, attempt 3   60 s               exit code 1",
-        "shop_web3xxx  shop_web.3    web:v1  n2    running? (healthy)  60 s",
-        "shop_store1x  shop_store.1  web:v1  -     pending             60 s               its data is on n2, which is down",
+        "ID            NAME          IMAGE   NODE  STATE                  SINCE  HOST PORTS  REASON",
+        "shop_web1xxx  shop_web.1    web:v1  n1    running (healthy)      60 s   8080→80",
+        "shop_web2xxx  shop_web.2    web:v1  n1    failed, attempt 3      60 s               exit code 1",
+        "shop_web3xxx  shop_web.3    web:v1  n2    unknown (was running)  60 s",
+        "shop_store1x  shop_store.1  web:v1  -     pending                60 s               its data is on n2, which is down",
       ].join("\n"),
     );
   });
@@ -124,7 +124,7 @@ describe("text from containers and hosts", () => {
 describe("progress", () => {
   test("the progress display has a line for every task when there is enough room", () => {
     expect(progressLines([progressView("shop_web")], 23, plain)).toEqual([
-      "shop_web: converging, 1 of 2 healthy: 1 of 2 tasks are healthy",
+      "shop_web: converging, 1 of 2 healthy",
       "  shop_web.1                n1            v1  running (healthy)",
       "  shop_web.2                n1            v1  starting",
     ]);

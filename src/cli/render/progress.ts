@@ -1,5 +1,5 @@
 // Shows the progress of services while a command waits. On a terminal the lines are updated in place; otherwise one
-// line is printed per change.
+// line is printed per change, and a task that fails again in the same way prints nothing.
 
 import type { ProgressView } from "../../contract/system.ts";
 import type { TaskView } from "../../contract/tasks.ts";
@@ -7,13 +7,17 @@ import type { CliContext } from "../context.ts";
 import { sanitize } from "./sanitize.ts";
 import { type Paint, paintFor, plain, type Tone } from "./color.ts";
 import { LiveLines } from "./live.ts";
-import { formatTaskState, toneOf } from "./tasks.ts";
+import { formatTaskState, hasAttemptFailed, toneOf } from "./tasks.ts";
 
 export class ProgressPrinter {
   readonly #context: CliContext;
   readonly #liveLines: LiveLines;
   readonly #paint: Paint;
   readonly #lastLineByKey = new Map<string, string>();
+  /** The failures that were printed, as "task ID/reason". */
+  readonly #printedFailures = new Set<string>();
+  /** The services and versions whose last output was printed. Replicas usually fail with the same output. */
+  readonly #printedOutputs = new Set<string>();
 
   constructor(context: CliContext) {
     this.#context = context;
@@ -27,16 +31,35 @@ export class ProgressPrinter {
   show(progress: readonly ProgressView[]): void {
     if (this.#context.isTerminal) {
       this.#liveLines.show(progressLines(progress, this.#context.terminal.size().rows - 1, this.#paint));
+      for (const task of progress.flatMap(({ tasks }) => tasks)) this.#printLastOutput(task);
       return;
     }
     for (const service of progress) {
-      for (const task of service.tasks)
-        this.#printIfChanged(
-          task.id,
-          `${task.name}${task.node === undefined ? "" : ` on ${task.node}`}: v${task.specVersion} ${formatTaskStatus(task, plain)}`,
-        );
+      for (const task of service.tasks) {
+        this.#printTask(task);
+        this.#printLastOutput(task);
+      }
       this.#printIfChanged(service.serviceId, formatServiceSummary(service, plain));
     }
+  }
+
+  #printTask(task: TaskView): void {
+    const failure = `${task.id}/${task.reason}`;
+    // A new attempt keeps the reason of the failed one until it runs.
+    const isRetrying = task.attempt > 1 && task.state === "running" && task.healthy === undefined;
+    if (task.desired === "running" && task.healthy !== true && (isRetrying || this.#printedFailures.has(failure)))
+      return;
+    if (hasAttemptFailed(task)) this.#printedFailures.add(failure);
+    const node = task.node === undefined ? "" : ` on ${task.node}`;
+    this.#printIfChanged(task.id, `${task.name}${node}: v${task.specVersion} ${formatTaskStatus(task, plain)}`);
+  }
+
+  #printLastOutput(task: TaskView): void {
+    const output = task.lastOutput?.trim() ?? "";
+    const key = `${task.serviceId}/${task.specVersion}`;
+    if (output === "" || !hasAttemptFailed(task) || this.#printedOutputs.has(key)) return;
+    this.#printedOutputs.add(key);
+    this.printLine([`last output of ${task.name}:`, ...output.split("\n").map(sanitize)].join("\n  "));
   }
 
   /** Prints a message that is not progress, such as a broken connection. */
@@ -86,9 +109,23 @@ function formatTaskStatus(task: TaskView, paint: Paint): string {
 }
 
 function formatServiceSummary(service: ProgressView, paint: Paint): string {
-  const healthyCount = service.state.startsWith("remov") ? "" : `, ${service.healthy} of ${service.desired} healthy`;
-  const message = service.message === "" || service.message === service.state ? "" : `: ${sanitize(service.message)}`;
-  return `${service.service}: ${paint(toneOfService(service), STATE_LABELS[service.state] ?? service.state.replaceAll("_", " "))}${healthyCount}${message}`;
+  const label = STATE_LABELS[service.state] ?? service.state.replaceAll("_", " ");
+  const heading = `${service.service}: ${paint(toneOfService(service), label)}`;
+  const healthyCount = service.state.startsWith("remov") ? "" : `${service.healthy} of ${service.desired} healthy`;
+  const message = sanitize(withoutRepetitions(service));
+  if (message.startsWith(label))
+    return `${heading}${message.slice(label.length)}${healthyCount === "" ? "" : `; ${healthyCount}`}`;
+  return `${heading}${healthyCount === "" ? "" : `, ${healthyCount}`}${message === "" ? "" : `: ${message}`}`;
+}
+
+/** Returns the service's message without the parts that the count of healthy tasks or a task's own line shows. */
+function withoutRepetitions({ message, tasks, done, healthy, desired }: ProgressView): string {
+  if (!done && tasks.some((task) => task.node !== undefined && message === `${task.name}: ${task.reason}`)) return "";
+  const counts = ["every task is healthy", `${healthy} of ${desired} tasks are healthy`];
+  return message
+    .split("; ")
+    .filter((part) => !counts.includes(part))
+    .join("; ");
 }
 
 /** Display names for some service states of the API. */

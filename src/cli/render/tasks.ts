@@ -34,19 +34,25 @@ function formatPort({ hostIp, published, target, protocol }: TaskView["hostPorts
 }
 
 /**
- * Formats a task's state, such as "running (healthy)", "failed, attempt 3", or "running?" while its node is lost
- * (`unseenSince` is set).
+ * Formats a task's state, such as "running (healthy)", "failed, attempt 3", or "unknown (was running)" while its
+ * node is lost (`unseenSince` is set).
  */
 export function formatTaskState(task: TaskView): string {
+  if (task.unseenSince !== undefined || task.nodeSilent === true) return `unknown (was ${task.state})`;
   const health =
     task.state !== "running" || task.healthy === undefined ? "" : task.healthy ? " (healthy)" : " (unhealthy)";
   const attempt = task.attempt > 1 ? `, attempt ${task.attempt}` : "";
-  return `${task.state}${(task.unseenSince ?? task.nodeSilent) === undefined ? "" : "?"}${health}${attempt}`;
+  return `${task.state}${health}${attempt}`;
+}
+
+/** Whether the task's latest attempt has ended with a failure. */
+export function hasAttemptFailed({ state }: TaskView): boolean {
+  return state === "failed" || state === "rejected";
 }
 
 /** Returns the colour for a task: good if healthy, busy if changing, quiet if ended, bad if failed or unhealthy. */
 export function toneOf(task: TaskView): Tone {
-  if (task.state === "failed" || task.state === "rejected" || task.healthy === false) return "bad";
+  if (hasAttemptFailed(task) || task.healthy === false) return "bad";
   if (task.unseenSince !== undefined || task.nodeSilent === true) return "busy";
   if (task.desired !== "running" || task.state === "shutdown" || task.state === "complete") return "quiet";
   return task.state === "running" ? "good" : "busy";

@@ -21,7 +21,7 @@ import { formatAge, formatBytes } from "../render/units.ts";
 import { renderBackup, volumeBackup, volumeRestore, volumeSnapshots } from "./backup.ts";
 import { volumeExport, volumeImport, volumeMove } from "./data.ts";
 import { volumeUse } from "./use.ts";
-import { WAIT_FLAGS } from "../wait.ts";
+import { DEFAULT_TIMEOUT_MS, WAIT_FLAGS } from "../wait.ts";
 
 /** davit volume ls */
 const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
@@ -148,7 +148,7 @@ const volumeInspect = buildCommand<{ readonly json: boolean }, [string], CliCont
   },
 });
 
-type RmFlags = { readonly keepData: boolean; readonly detach: boolean; readonly timeout: number };
+type RmFlags = { readonly keepData: boolean; readonly detach: boolean; readonly timeout?: number };
 
 /** davit volume rm VOLUME… */
 const volumeRm = buildCommand<RmFlags, string[], CliContext>({
@@ -357,7 +357,7 @@ function renderDeletions(deletions: readonly VolumeDeletionView[]): readonly str
 export async function waitForDeletions(
   context: CliContext,
   matches: (deletion: VolumeDeletionView) => boolean,
-  timeoutMs: number,
+  timeoutMs: number = DEFAULT_TIMEOUT_MS,
 ): Promise<void> {
   const client = await context.client();
   const remainingDeletions = await waitForChange<readonly VolumeDeletionView[]>(context, {

@@ -170,7 +170,10 @@ function converge(
   const failureText = failed.length === 0 ? "" : describeUnhealthy(failed.length, failed.length + done.length);
   const finishedRollout = failureText === "" ? rollout : { ...rollout, unhealthy: failed.length };
   if (rollout.state === "rolling_back") {
-    const message = `rolled back to version ${rollout.toVersion}: ${service.changeReason.replace(/^rolled back /, "")}`;
+    const cause = service.changeReason.startsWith("rolled back by request")
+      ? " by request"
+      : `: ${service.changeReason}`;
+    const message = `rolled back to version ${rollout.toVersion}${cause}`;
     complete(
       builder,
       snapshot,

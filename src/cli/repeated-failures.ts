@@ -1,0 +1,60 @@
+// Decides when a waiting command gives up on a service: when one of its tasks has failed three times in a row for the
+// same reason. Only the command ends; the task keeps restarting. Pure.
+
+import type { ProgressView } from "../contract/system.ts";
+import type { TaskView } from "../contract/tasks.ts";
+import { hasAttemptFailed } from "./render/tasks.ts";
+
+/** With the default restart delay, the third failure comes a few seconds after the first. */
+const MAX_EQUAL_FAILURES = 3;
+
+type FailureStreak = { readonly attempt: number; readonly reason: string; readonly count: number };
+
+export class RepeatedFailures {
+  readonly #versionByService: ReadonlyMap<string, number>;
+  readonly #streakByTask = new Map<string, FailureStreak>();
+
+  /** Only tasks of these versions count, because the tasks that an update replaces may have been failing for long. */
+  constructor(versionByService: ReadonlyMap<string, number>) {
+    this.#versionByService = versionByService;
+  }
+
+  /** Counts new failures, and returns the progress with each service that keeps failing marked as failed. */
+  apply(progress: readonly ProgressView[]): readonly ProgressView[] {
+    return progress.map((service) => {
+      // A task may crash only because a service that it calls is not ready yet.
+      const isOtherStarting = progress.some((other) => other !== service && this.#isStarting(other));
+      const counts = this.#newTasks(service).map((task) => ({ task, count: this.#count(task, isOtherStarting) }));
+      const failing = counts.find(({ task, count }) => count >= MAX_EQUAL_FAILURES && hasAttemptFailed(task));
+      if (failing === undefined || service.done || service.state !== "converging") return service;
+      const message = `${failing.task.name} failed ${failing.count} times in a row; davit keeps restarting it`;
+      return { ...service, done: true, ok: false, message };
+    });
+  }
+
+  #newTasks({ serviceId, tasks }: ProgressView): readonly TaskView[] {
+    const version = this.#versionByService.get(serviceId);
+    return tasks.filter(({ desired, specVersion }) => desired === "running" && specVersion === version);
+  }
+
+  #count(task: TaskView, isOtherStarting: boolean): number {
+    const previous = this.#streakByTask.get(task.id);
+    const { attempt, reason } = task;
+    if (!hasAttemptFailed(task) || previous?.attempt === attempt) return previous?.count ?? 0;
+    const count = isOtherStarting ? 0 : (previous?.reason === reason ? previous.count : 0) + 1;
+    this.#streakByTask.set(task.id, { attempt, reason, count });
+    return count;
+  }
+
+  /** A task that has failed is not starting, nor is one that waits for a node or for a dependency. */
+  #isStarting({ done, tasks }: ProgressView): boolean {
+    const isStartingTask = (task: TaskView): boolean =>
+      task.desired === "running" &&
+      task.healthy !== true &&
+      task.state !== "complete" &&
+      task.attempt <= 1 &&
+      !hasAttemptFailed(task) &&
+      (task.node !== undefined || task.reason === "");
+    return !done && tasks.some(isStartingTask);
+  }
+}

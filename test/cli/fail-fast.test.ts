@@ -1,0 +1,107 @@
+// Tests what a deployment prints and when it ends if a container keeps crashing, and the wording of progress lines.
+
+import { expect, test } from "vitest";
+import type { CallRoute } from "../../src/client/types.ts";
+import { progressLines } from "../../src/cli/render/progress.ts";
+import { plain } from "../../src/cli/render/color.ts";
+import { waitUnlessDetached } from "../../src/cli/wait.ts";
+import type { ProgressView } from "../../src/contract/system.ts";
+import type { TaskView } from "../../src/contract/tasks.ts";
+import { deploy, serve, until } from "../api/serving.ts";
+import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { Harness } from "./harness.ts";
+import { progressView, taskView } from "./views.ts";
+
+function serviceWith(name: string, task: Partial<TaskView>): ProgressView {
+  const { healthy: _healthy, ...unchecked } = taskView(`${name}.1`);
+  const message = task.reason === undefined ? "0 of 1 tasks are healthy" : `${name}.1: ${task.reason}`;
+  return progressView(name, { desired: 1, healthy: 0, message, tasks: [{ ...unchecked, ...task }] });
+}
+
+/** Returns the progress of a task that starts and crashes once for each reason. */
+function crashes(reasons: readonly string[], task: Partial<TaskView> = {}): ProgressView[] {
+  return reasons.flatMap((reason, index) => [
+    serviceWith("web", { ...task, attempt: index + 1, state: "running" }),
+    serviceWith("web", { ...task, attempt: index + 1, state: "failed", reason, lastOutput: "no config\nbye\n" }),
+  ]);
+}
+
+const EQUAL = Array.from({ length: 5 }, () => "exit code 1");
+const CONVERGED = progressView("web", { state: "converged", done: true, tasks: [taskView("web.1")] });
+
+/** Waits for `web`, which becomes healthy after these steps. Returns the error, if any, and the output. */
+async function waitThrough(steps: readonly (readonly ProgressView[])[], flags: { readonly timeout?: number } = {}) {
+  const { client } = await serve();
+  const mode = { kind: "replicated", replicas: 1 } as const;
+  const call = (async () => [{ id: "web", version: 1, mode }]) as CallRoute;
+  const progress = async function* () {
+    yield* [...steps, [CONVERGED]];
+  };
+  const cli = new Harness({ client: Object.assign(call, client, { progress }) });
+  const services = [{ id: "web", name: "web", expected: { version: 1, mode } }];
+  const error = await waitUnlessDetached(cli.context(), services, {
+    detach: false,
+    waitMonitor: false,
+    ...flags,
+  }).catch((cause: unknown) => cause);
+  return { error, stderr: cli.stderr };
+}
+
+test("a crashing task prints its failure and last output once, and the third equal failure ends the wait", async () => {
+  const { error, stderr } = await waitThrough(crashes(EQUAL).map((web) => [web]));
+  expect(error).toMatchObject({
+    code: "rollout_failed",
+    message: "web: web.1 failed 3 times in a row; davit keeps restarting it",
+    hint: expect.not.stringContaining("rollback"),
+  });
+  expect(stderr.split("\n")).toEqual([
+    "web.1 on n1: v1 running",
+    "web: converging, 0 of 1 healthy",
+    "web.1 on n1: v1 failed: exit code 1",
+    "last output of web.1:",
+    "  no config",
+    "  bye",
+    "",
+  ]);
+});
+
+test("an explicit --timeout waits through any number of failures", async () => {
+  const steps = crashes(EQUAL).map((web) => [web]);
+  expect((await waitThrough(steps, { timeout: 300_000 })).error).toBeUndefined();
+});
+
+test.each([
+  ["differ", crashes(["exit code 1", "exit code 1", "exit code 2", "exit code 1"])],
+  ["belong to the version that is being replaced", crashes(EQUAL, { specVersion: 7 })],
+])("failures that %s do not end the wait", async (_, steps) => {
+  expect((await waitThrough(steps.map((web) => [web]))).error).toBeUndefined();
+});
+
+test("failures count only while no other service is starting", async () => {
+  const errorBeside = async (other: ProgressView) =>
+    (await waitThrough(crashes(EQUAL).map((web) => [web, other]))).error;
+  expect(await errorBeside(serviceWith("db", { state: "running" }))).toBeUndefined();
+  expect(await errorBeside(serviceWith("db", { state: "running", attempt: 2 }))).toBeDefined();
+  const dependent = serviceWith("proxy", { state: "pending", node: undefined as never, reason: "waits for web" });
+  expect(await errorBeside(dependent)).toBeDefined();
+});
+
+test("the last line of a rollback names the rollback once", async () => {
+  const { backend, client } = await serve();
+  backend.model.node("n1");
+  for (const image of ["web:v1", "web:v2"]) {
+    await deploy(client, stackOf("shop", [serviceOf("shop", "web", { image })]));
+    backend.run(30_000);
+  }
+  const cli = new Harness({ client });
+  const done = cli.run("service", "rollback", "shop_web");
+  await until(() => cli.stderr.includes("rolling back"));
+  backend.run(30_000);
+  expect(await done).toBe(0);
+  expect(cli.stderr).toMatch(/^shop_web: rolled back to version 1 by request; 2 of 2 healthy\n$/m);
+});
+
+test("a task on a lost node is not shown as healthy", () => {
+  const tasks = [taskView("web.1", { unseenSince: "2026-01-01T00:00:00.000Z" })];
+  expect(progressLines([progressView("web", { tasks })], 9, plain)[1]).toMatch(/v1 {2}unknown \(was running\)$/);
+});
