@@ -19,6 +19,7 @@ import type { ImportedArchive } from "../core/protocol/volume-transfer-calls.ts"
 import type { VolumeTransfer } from "../core/model/volume-transfer.ts";
 import type { World } from "../core/model/world.ts";
 import type { TaskStreamRequest } from "../core/protocol/task-streams.ts";
+import type { InspectImageRequest, InspectImageResponse, ResolveImageResponse } from "../core/protocol/image-calls.ts";
 import type { UsageBackend } from "./usage-backend.ts";
 import type { BlobStore } from "../images/blob-store.ts";
 
@@ -98,6 +99,10 @@ export interface Backend {
   recovery(): RecoveryView;
   /** The status of each controller, in the order in which they started. */
   controllers(): readonly ControllerStatus[];
+  /** Returns what a node's engine knows about an image. */
+  inspectImage(node: NodeId, request: InspectImageRequest): Promise<InspectImageResponse>;
+  /** Makes a node ask the image's registry for its digest. Rejects with `not_found` if its agent is too old. */
+  resolveImage(node: NodeId, image: string): Promise<ResolveImageResponse>;
   /** The layers of stored images. */
   readonly blobs: BlobStore;
   /**

@@ -11,6 +11,8 @@ import { decompressed, withIdleTimeout } from "../images/streams.ts";
 import type { Backend } from "./backend.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
+import { checkImages } from "./image-digests.ts";
+import { unmountedVolumes } from "./image-volumes.ts";
 import { iso, optionalField } from "./view-helpers.ts";
 
 /** An upload that sends no data for this long is aborted, so that a retry can resume it. */
@@ -28,6 +30,8 @@ export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> 
   };
   return {
     "GET /v1/images": () => sortedViews([...backend.world().state.image.values()]),
+    "GET /v1/image-checks": ({ query }) => checkImages(backend, query.stack),
+    "GET /v1/stacks/{name}/unmounted-volumes": ({ params }) => unmountedVolumes(backend, params.name),
     "POST /v1/image-uploads": ({ body, actor }) => {
       requireStackAccess(deps, actor, "image.push", body.stack);
       return blobs.findMissing(body.digests, backend.nowMs());

@@ -1,5 +1,6 @@
 // Handles the API endpoints for rollouts, and builds the views of rollouts and of a service's version history.
 
+import { describeDigestChange } from "../core/commands/image-digests.ts";
 import { describeSpecChange } from "../core/commands/stacks/describe-change.ts";
 import { resolveService } from "../core/commands/resolve.ts";
 import { abortRollout, pauseRollout, promoteRollout, resumeRollout } from "../core/commands/rollouts.ts";
@@ -121,6 +122,7 @@ function versionView(
     isCurrent: version.version === service.version,
     stable: version.stable,
     image: version.spec.template.container.image,
+    ...optionalField("imageDigest", version.imageDigest),
     ...optionalField("by", version.by),
     ...optionalField("reason", version.reason),
     ...optionalField("source", version.source),
@@ -130,6 +132,12 @@ function versionView(
       outcome === undefined ? undefined : { state: outcome.state, message: outcome.message, at: iso(outcome.atMs) },
     ),
     ...optionalField("comparedTo", previousVersion?.version),
-    changes: previousVersion === undefined ? [] : describeSpecChange(previousVersion.spec, version.spec),
+    changes:
+      previousVersion === undefined
+        ? []
+        : [
+            ...describeDigestChange(previousVersion, version),
+            ...describeSpecChange(previousVersion.spec, version.spec),
+          ],
   };
 }

@@ -33,6 +33,7 @@ import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { Actor } from "./context.ts";
 import { redactSpec } from "./redact.ts";
 import { explainView } from "./explain.ts";
+import { withImageDigests } from "./image-digests.ts";
 import { logStream } from "./log-stream.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/services.ts";
@@ -112,10 +113,8 @@ function writeHandlers(deps: ApiDependencies) {
     },
     "POST /v1/services/{ref}/update": async ({ params, body, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.update", params.ref);
-      return toView(
-        deps,
-        (await mutate(deps, actor, "service.update", updateService({ ref, ifMatch, patch: body }))).result,
-      );
+      const { command } = await withImageDigests(deps.backend, updateService({ ref, ifMatch, patch: body }));
+      return toView(deps, (await mutate(deps, actor, "service.update", command)).result);
     },
     "POST /v1/services/{ref}/rollback": async ({ params, body, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.rollback", params.ref);
@@ -127,7 +126,8 @@ function writeHandlers(deps: ApiDependencies) {
     },
     "POST /v1/services/{ref}/restart": async ({ params, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.restart", params.ref);
-      return toView(deps, (await mutate(deps, actor, "service.restart", restartService({ ref, ifMatch }))).result);
+      const { command } = await withImageDigests(deps.backend, restartService({ ref, ifMatch }));
+      return toView(deps, (await mutate(deps, actor, "service.restart", command)).result);
     },
     "POST /v1/services/{ref}/stop": async ({ params, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.stop", params.ref);
@@ -265,6 +265,7 @@ export function serviceView(
     name: service.name,
     ...optionalField("stack", service.stack),
     image: version.spec.template.container.image,
+    ...optionalField("imageDigest", version.imageDigest),
     mode: service.mode,
     version: service.version,
     ...optionalField("previousVersion", service.previousVersion),

@@ -15,6 +15,7 @@ import type { DeployView, StackView } from "../contract/stacks.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type * as contract from "../contract/stacks.ts";
 import type { Actor } from "./context.ts";
+import { withImageDigests } from "./image-digests.ts";
 import { sealSecrets } from "./secrets.ts";
 import { serviceViews } from "./services.ts";
 import { compareTasks, taskView } from "./tasks.ts";
@@ -58,15 +59,17 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
         spec,
         sealSecrets(backend, `deploy ${name}`, secrets),
       );
-      const command = ifStackUnchanged(
+      const deployment = ifStackUnchanged(
         name,
         ifMatch,
         withLifetime(spec, lifetimeOf(query.expiresIn), (state, context) => deploy(state, { ...context, source })),
       );
+      const { command, warnings } = await withImageDigests(backend, deployment, query.pull);
       if (query.dryRun === true) {
         const { index: _indexAfterDeploy, expiresAtMs, ...planned } = backend.dryRun(command);
         return {
           ...planned,
+          warnings: [...planned.warnings, ...warnings],
           ...expiryField(expiresAtMs),
           ...optionalField("index", currentIndexOf(name)),
           revision: backend.revision(),
@@ -74,7 +77,7 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
         };
       }
       const { result, revision } = await mutate(deps, actor, "stack.deploy", command, name);
-      const { expiresAtMs, ...deployed } = result;
+      const { expiresAtMs, ...deployed } = { ...result, warnings: [...result.warnings, ...warnings] };
       return { ...deployed, ...expiryField(expiresAtMs), revision, dryRun: false };
     },
     "POST /v1/stacks/{name}/rollback": ({ params, query, actor, ifMatch }) =>

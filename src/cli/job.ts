@@ -185,7 +185,7 @@ function parseRunNumber(text: string): number {
 const positional = oneRef("JOB", "name, ID or start of the ID", jobNames);
 
 /** davit job cancel JOB [--run N] */
-const jobCancel = buildCommand<RunFlags & { readonly run?: number }, [string], CliContext>({
+const jobCancel = buildCommand<Omit<WaitFlags, "waitMonitor"> & { readonly run?: number }, [string], CliContext>({
   docs: { brief: "cancel a job's active runs, and wait until their tasks have stopped; its schedule continues" },
   parameters: {
     positional,
@@ -195,7 +195,7 @@ const jobCancel = buildCommand<RunFlags & { readonly run?: number }, [string], C
       timeout: WAIT_FLAGS.timeout,
     },
   },
-  async func({ run, detach, timeout }, ref) {
+  async func({ run, detach, timeout = DEFAULT_TIMEOUT_MS }, ref) {
     const client = await this.client();
     const activeBefore = (await client("GET /v1/jobs/{ref}", { ref })).active;
     const job = await client("POST /v1/jobs/{ref}/cancel", { ref, ...(run === undefined ? {} : { run }) });

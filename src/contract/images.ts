@@ -72,3 +72,34 @@ export const removeImage = endpoint("DELETE /v1/images/{name}", {
   query: z.strictObject({ stack }),
   answer: z.array(imageSchema),
 });
+
+const imageCheckSchema = z
+  .object({
+    service: text,
+    image: text,
+    state: z.enum(["current", "outdated", "unknown"]),
+    /** The digest that the service's version runs. */
+    digest: optional(text),
+    /** The digest that the registry has for the tag now. */
+    latestDigest: optional(text),
+    /** Why the state is unknown. */
+    reason: optional(text),
+  })
+  .openapi("ImageCheck");
+export type ImageCheckView = Infer<typeof imageCheckSchema>;
+
+export const checkImages = endpoint("GET /v1/image-checks", {
+  summary: "Asks the registries whether the tags of the services have newer images",
+  access: "read",
+  query: z.strictObject({ stack }),
+  answer: z.array(imageCheckSchema),
+});
+
+const unmountedVolumeSchema = z.object({ service: text, path: text }).openapi("UnmountedVolume");
+export type UnmountedVolumeView = Infer<typeof unmountedVolumeSchema>;
+
+export const listUnmountedVolumes = endpoint("GET /v1/stacks/{name}/unmounted-volumes", {
+  summary: "Lists the paths that the running images declare with VOLUME, and at which their services mount nothing",
+  access: "read",
+  answer: z.array(unmountedVolumeSchema),
+});

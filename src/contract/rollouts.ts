@@ -49,6 +49,8 @@ const versionSchema = z.object({
   running: optional(integer),
   stable: z.boolean(),
   image: text,
+  /** The digest that the tag in `image` was resolved to. */
+  imageDigest: optional(text),
   by: optional(text),
   reason: optional(text),
   source: optional(versionSourceSchema),

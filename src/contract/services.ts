@@ -104,6 +104,8 @@ const serviceFields = {
   name: text,
   stack: optional(text),
   image: text,
+  /** The digest that the tag in `image` was resolved to. */
+  imageDigest: optional(text),
   mode: modeSchema,
   version: integer,
   previousVersion: optional(integer),

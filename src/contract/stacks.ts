@@ -76,6 +76,7 @@ export const deployStack = endpoint("PUT /v1/stacks/{name}", {
   access: "deploy",
   ifMatch: true,
   query: z.strictObject({
+    pull: booleanParam("update the services whose tag has a newer image in its registry"),
     partial: booleanParam("deploy only the services in the body, and remove nothing"),
     dryRun: booleanParam("only show the plan"),
     expiresIn: z

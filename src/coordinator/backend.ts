@@ -128,6 +128,8 @@ export function createBackend(input: BackendInput): Backend {
       return await input.calls.exec(node, id, execQuery(options));
     },
     openTaskStream: async (id, request) => await input.calls.taskStream(placedTask(input, id).node, id, request),
+    inspectImage: async (id, request) => await input.calls.inspectImage(nodeOf(input, id), request),
+    resolveImage: async (id, image) => await input.calls.resolveImage(nodeOf(input, id), image),
     nodeState: (id) => input.calls.state(nodeOf(input, id)),
     ...volumeCalls(input),
     ingressStats: (id) => input.calls.trafficStats(nodeOf(input, id)),

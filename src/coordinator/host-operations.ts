@@ -23,6 +23,7 @@ import { type BackendInput, commandContextFactory } from "./backend.ts";
 import type { CommitQueue } from "./commit-queue.ts";
 import type { Controller } from "./controllers/controller.ts";
 import type { Coordinator } from "./coordinator.ts";
+import { DigestAdoptionController } from "./images/digest-adoption-controller.ts";
 import { ImageCleanupController } from "./images/image-cleanup-controller.ts";
 import { ImageDeliveryController } from "./images/image-delivery-controller.ts";
 import { createImageClient } from "./images/image-client.ts";
@@ -133,6 +134,7 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
       new VolumeReplicaController(context, { hosts: createVolumeReplicaClient(transports), store }),
       new VolumeInventoryController(context, { store, newIds: () => commandContextFactory(input)().newId }),
       new StagingCleanupController(context, { ...transports, hosts: volumes }),
+      new DigestAdoptionController(context, createAgentCalls(agents)),
       new ImageCleanupController(context, blobs),
       new ImageDeliveryController(context, { blobs, hosts: createImageClient(agents, blobs) }),
     ],

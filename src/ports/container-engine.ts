@@ -79,11 +79,27 @@ export type EngineInfo = {
   readonly memoryBytes: number;
   /** The engine's data directory. Disk usage is measured on its file system. */
   readonly rootDir: string;
+  readonly registries?: RegistrySettings;
+};
+
+/** How the engine reaches registries. */
+export type RegistrySettings = {
+  /** The URLs of mirrors of Docker Hub. */
+  readonly mirrors: readonly string[];
+  /** Registries that may use HTTP, or a certificate that cannot be verified. */
+  readonly insecureHosts: readonly string[];
+  readonly proxy?: string;
+  /** The domains that are reached without the proxy. */
+  readonly noProxy: readonly string[];
 };
 
 export type EngineImage = {
   readonly id: string;
   readonly digest?: string;
+  /** The names under which registries have the image, as "repository@digest". Set only by `inspectImage`. */
+  readonly repoDigests?: readonly string[];
+  /** The paths of the image's VOLUME instructions. Set only by `inspectImage`. */
+  readonly volumes?: readonly string[];
   readonly tags: readonly string[];
   readonly createdAtMs: number;
   readonly sizeBytes: number;
@@ -199,7 +215,7 @@ export interface ContainerEngine {
    */
   stopContainer(id: string, graceMs?: number): Promise<void>;
   killContainer(id: string): Promise<void>;
-  /** Force-removes the container and its anonymous volumes. Succeeds if it does not exist. */
+  /** Force-removes the container, and those volumes for its image's VOLUME paths that are empty. Succeeds if it does not exist. */
   removeContainer(id: string): Promise<void>;
   inspectNetwork(name: string): Promise<EngineNetwork | undefined>;
   /** Creates a bridge network. The bridge gets the subnet's first address. `options` are driver options. */

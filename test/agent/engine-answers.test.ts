@@ -1,6 +1,8 @@
 // Tests an engine that starts to respond and then hangs or is killed, over a real socket. The error must name the call
 // that failed.
 
+import { mkdirSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { DockerEngine } from "../../workers/agent/engine/docker-engine.ts";
 import { EngineHttp } from "../../workers/agent/engine/http-client.ts";
@@ -71,4 +73,18 @@ test("when Docker is killed while sending a container's last log lines, the agen
     }
   };
   expect(await readLastLogLines({ logs } as DockerEngine, "c1", true)).toBe("out of memory");
+});
+
+test("removing a container removes the volumes for its image's VOLUME paths only if they are empty", async () => {
+  const [empty, full] = ["a".repeat(64), "b".repeat(64)];
+  const deletions: string[] = [];
+  const sourceOf = (name: string): string => join(dirname(engine?.socketPath ?? ""), name);
+  engine = await startSocketEngine(({ method, url }) => {
+    if (method === "DELETE") deletions.push(url.replace(/^.*\/v1\.41/, ""));
+    return Response.json({ Mounts: [empty, full, "shop_data"].map((Name) => ({ Name, Source: sourceOf(Name) })) });
+  });
+  for (const name of [empty, full, "shop_data"]) mkdirSync(sourceOf(name));
+  writeFileSync(join(sourceOf(full), "f"), "precious");
+  await new DockerEngine(engine.socketPath).removeContainer("c1");
+  expect(deletions).toEqual(["/containers/c1?force=1", `/volumes/${empty}`]);
 });

@@ -20,6 +20,7 @@ import { asId, type NodeId, type TaskId } from "../../src/core/model/ids.ts";
 import type { NodeTrafficStats } from "../../src/core/model/traffic-stats.ts";
 import type { AuditEntry, DavitEvent } from "../../src/core/model/records.ts";
 import type { JoinProgress, NodeUpgradeRequest } from "../../src/contract/nodes.ts";
+import type { InspectImageResponse } from "../../src/core/protocol/image-calls.ts";
 import type { State, World } from "../../src/core/model/world.ts";
 import type { TaskStreamRequest } from "../../src/core/protocol/task-streams.ts";
 import { BlobStore } from "../../src/images/blob-store.ts";
@@ -89,6 +90,10 @@ class FakeCluster {
   figuresOf: (node: NodeId) => NodeTrafficStats = () => [];
   /** The access log of a node's ingress. */
   accessLinesOf: (node: NodeId, service: string) => readonly TaskLogLine[] = () => [];
+  /** The images of the registry: digests by tag. Set it to undefined to make the registry unreachable. */
+  registry: Map<string, string> | undefined = new Map();
+  /** The image that a node has under a name. */
+  localImageOf: (node: NodeId, image: string) => InspectImageResponse = () => ({ isPresent: false, volumes: [] });
   readonly #listeners = new Set<() => void>();
 
   constructor() {
@@ -202,6 +207,12 @@ class FakeCluster {
         },
       },
       calls: {
+        inspectImage: async ({ id }, { image }) => this.localImageOf(id, image),
+        resolveImage: async (_node, image) => {
+          if (this.registry === undefined) return { reason: "connection refused" };
+          const digest = image.split("@")[1] ?? this.registry.get(image);
+          return digest === undefined ? { reason: "it has no such image" } : { digest };
+        },
         logs: async (_node, taskId, _query, onLine) => {
           const { lines, fails } = this.logsOf(asId(taskId));
           for (const line of lines) onLine({ ...line, attempt: 1 });

@@ -1,10 +1,11 @@
-// Defines the `davit image` commands: push, ls and rm. They manage images that the cluster stores itself, so that no
-// registry is needed.
+// Defines the `davit image` commands. push, ls and rm manage images that the cluster stores itself, so that no registry
+// is needed. outdated checks the images that come from registries.
 
 import { buildCommand } from "@stricli/core";
 import type { ImageView } from "../../contract/images.ts";
-import { shortReference } from "../../core/model/image.ts";
-import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "../context.ts";
+import { hexOf, shortReference } from "../../core/model/image.ts";
+import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
+import { EXIT } from "../exit-codes.ts";
 import { imageNames, manyRefs, oneRef } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { formatAge, formatBytes } from "../render/units.ts";
@@ -94,4 +95,34 @@ const rm = buildCommand<{ readonly stack?: string }, string[], CliContext>({
   },
 });
 
-export const IMAGE_COMMANDS: Commands = { push, ls, rm };
+const outdated = buildCommand<{ readonly stack?: string; readonly json: boolean }, [], CliContext>({
+  docs: {
+    brief: "list the services whose tag has a newer image in its registry",
+    fullDescription:
+      "Lists the services whose tag has a newer image in its registry. Nodes ask with HEAD requests, which do not count against Docker Hub's pull limit. Exits with 5 if the registry of an image that was resolved before does not answer.",
+  },
+  parameters: { flags: { stack: { ...STACK_FLAG, brief: "only the services of this stack" }, json: JSON_FLAG } },
+  async func({ json, ...filter }) {
+    const client = await this.client();
+    if (filter.stack !== undefined) await client("GET /v1/stacks/{name}", { name: filter.stack });
+    const checks = await client("GET /v1/image-checks", filter);
+    const unknown = checks.filter(({ state }) => state === "unknown");
+    if (unknown.some(({ digest }) => digest !== undefined)) this.process.exitCode = EXIT.unavailable;
+    if (json) return printJson(this, checks);
+    for (const { service, image, reason } of unknown)
+      printInfo(this, `warning: ${service}: cannot check ${image}: ${reason}`);
+    const rows = checks
+      .filter(({ state }) => state === "outdated")
+      .map(({ service, image, digest, latestDigest }) => [service, image, shortHex(digest), shortHex(latestDigest)]);
+    if (rows.length === 0)
+      return printResult(this, `no newer image was found; services checked: ${checks.length - unknown.length}`);
+    printResult(this, renderTable(["SERVICE", "IMAGE", "RUNNING", "LATEST"], rows));
+    printInfo(this, "to update them, run davit deploy --pull in the folder of their stack");
+  },
+});
+
+function shortHex(digest = ""): string {
+  return hexOf(digest).slice(0, 12);
+}
+
+export const IMAGE_COMMANDS: Commands = { push, ls, rm, outdated };

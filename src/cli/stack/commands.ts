@@ -33,15 +33,17 @@ import { waitForDeletions } from "../volume/commands.ts";
 import { acceptVersion, expectVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 import { checkDeployArguments, COMPOSE_UP_FLAGS, type ComposeUpFlags, withOnlyServices } from "./deploy-arguments.ts";
 import { withSourceLocations } from "./error-locations.ts";
-import { buildImages } from "./build.ts";
+import { buildImages, describeUnbuiltImages } from "./build.ts";
 import { readGitSource } from "./git-source.ts";
 import { withoutUnsupportedFields } from "./older-coordinator.ts";
 import { describeExpiry, EXPIRES_FLAG, lifetimeQuery } from "./preview.ts";
 import { readSecrets } from "./secrets.ts";
+import { createVolumeWarner } from "./unmounted-volumes.ts";
 
 type DeployFlags = ComposeFlags &
   WaitFlags & {
     readonly build: boolean;
+    readonly pull: boolean;
     readonly dryRun: boolean;
     readonly json: boolean;
     readonly expires?: string;
@@ -70,6 +72,11 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
         default: false,
       },
       expires: EXPIRES_FLAG,
+      pull: {
+        kind: "boolean",
+        brief: "update the services whose tag has a newer image in its registry",
+        default: false,
+      },
       dryRun: { kind: "boolean", brief: "show the plan, change nothing", default: false },
       json: JSON_FLAG,
     },
@@ -107,7 +114,7 @@ export async function deployStack(
     directory,
     isPartial = false,
   }: Pick<ComposeResult, "stack" | "merged" | "directory"> & { readonly isPartial?: boolean },
-  flags: WaitFlags & Pick<DeployFlags, "dryRun" | "json" | "expires">,
+  flags: WaitFlags & Pick<DeployFlags, "dryRun" | "json" | "expires"> & Partial<Pick<DeployFlags, "pull">>,
 ): Promise<void> {
   const client = await context.client();
   await requireFunctionSupport(client, stack);
@@ -117,11 +124,14 @@ export async function deployStack(
   const body = await withoutUnsupportedFields(client, { ...stack, ...(source && { source }) });
   const lifetime = await lifetimeQuery(client, flags.expires);
   printCluster(context);
+  const warnAboutVolumes = createVolumeWarner(context, stack);
+  await warnAboutVolumes();
   const plan = await client("PUT /v1/stacks/{name}", {
     name: stack.name,
     body,
     dryRun: flags.dryRun,
     partial: isPartial,
+    ...(flags.pull === true ? { pull: true } : {}),
     ...lifetime,
   }).catch((error: unknown) => Promise.reject(withSourceLocations(error, stack.name, merged)));
   if (flags.json) printJson(context, plan);
@@ -143,6 +153,7 @@ export async function deployStack(
     ({ name }) => !isPartial || stack.services.some((one) => one.name === name),
   );
   await waitUnlessDetached(context, awaited, flags);
+  if (!flags.detach && !isDetached(context)) await warnAboutVolumes();
 }
 
 /**
@@ -167,7 +178,7 @@ const STEP_SYMBOLS = { create: "+", update: "~", remove: "-", unchanged: "=" } a
 function renderPlan(plan: DeployView): string {
   const lines = plan.steps.map(
     ({ kind, subject, description }) =>
-      `${STEP_SYMBOLS[kind]} ${subject.kind} ${subject.name}${description === "" ? "" : `: ${description}`}`,
+      `${STEP_SYMBOLS[kind]} ${subject.kind} ${subject.name}${description === "" ? "" : `: ${describeUnbuiltImages(description)}`}`,
   );
   const changes = plan.steps.filter((step) => step.kind !== "unchanged").length;
   const summary =

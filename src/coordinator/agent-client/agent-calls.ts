@@ -7,6 +7,11 @@ import type { NodeTrafficStats } from "../../core/model/traffic-stats.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { AgentLogLine, AgentRequest, ExecQuery, LogQuery } from "../../core/protocol/agent-api.ts";
 import type { TaskStreamRequest } from "../../core/protocol/task-streams.ts";
+import type {
+  InspectImageRequest,
+  InspectImageResponse,
+  ResolveImageResponse,
+} from "../../core/protocol/image-calls.ts";
 import type { AgentClient } from "./client.ts";
 import { openTaskStream } from "./task-streams.ts";
 
@@ -16,8 +21,14 @@ const STATE_TIMEOUT_MS = 10_000;
 const STATS_TIMEOUT_MS = 4_000;
 /** Timeout for a peer measurement. It is long because each step may wait for an unresponsive peer. */
 const MEASURE_TIMEOUT_MS = 30_000;
+/** Timeouts for requests about images. They are short because a deployment waits for them. */
+const IMAGE_TIMEOUT_MS = { inspect: 3_000, resolve: 7_000 } as const;
 
 export type AgentCalls = {
+  /** Rejects with `not_found` if the agent is too old. */
+  inspectImage(node: Node, request: InspectImageRequest): Promise<InspectImageResponse>;
+  /** Makes the node ask the image's registry for its digest. Rejects with `not_found` if the agent is too old. */
+  resolveImage(node: Node, image: string): Promise<ResolveImageResponse>;
   /** Calls `onLine` for each line, in order. Resolves at the end of the log, or when `signal` aborts. */
   logs(
     node: Node,
@@ -51,6 +62,8 @@ export type AgentCalls = {
 
 export function createAgentCalls(client: AgentClient): AgentCalls {
   return {
+    inspectImage: (node, json) => client.json(node, "inspectImage", { json }, IMAGE_TIMEOUT_MS.inspect),
+    resolveImage: (node, image) => client.json(node, "resolveImage", { json: { image } }, IMAGE_TIMEOUT_MS.resolve),
     logs: (node, taskId, query, onLine, signal) => client.lines(node, "taskLogs", { taskId, query }, onLine, signal),
     exec: (node, taskId, query) => client.frames(node, "exec", { taskId, query }),
     taskStream: (node, taskId, request) => openTaskStream(client, node, taskId, request),

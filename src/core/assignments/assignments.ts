@@ -5,6 +5,7 @@ import { mountedName } from "../facts/per-replica-volumes.ts";
 import { taskLeaseMs } from "../facts/tasks.ts";
 import { isFunction, RUNTIME_VARIABLES } from "../model/function.ts";
 import type { NodeId } from "../model/ids.ts";
+import { withTag } from "../model/image.ts";
 import { invariant } from "../model/invariant.ts";
 import { runKey } from "../model/job.ts";
 import { LEASE_MS } from "../model/lease.ts";
@@ -70,7 +71,10 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     ...(task.onlyPrepare === true ? { onlyPrepare: true } : {}),
     ...(state.service.get(task.serviceId)?.oneOffOf === undefined ? {} : { onlyPrepare: true, isOneOff: true }),
     ...(task.startsAfter === undefined ? {} : { after: task.startsAfter }),
-    container: withPerReplicaVolumes(expandPlaceholders(state, task, spec.name, container), task.slot),
+    ...withImageDigest(
+      withPerReplicaVolumes(expandPlaceholders(state, task, spec.name, container), task.slot),
+      version.imageDigest,
+    ),
     resources: template.resources,
     health: template.health,
     ...(spec.imageCheck === undefined ? {} : { imageCheck: spec.imageCheck }),
@@ -100,6 +104,19 @@ function withDueTime(state: State, task: Task, { job }: ServiceSpec, container: 
     [RUNTIME_VARIABLES.cron]: job.schedule?.cron ?? "",
   };
   return { ...container, env: { ...container.env, ...variables } };
+}
+
+/** The content of a digest never changes, so a node that has it need not pull it again. */
+function withImageDigest(
+  container: ContainerSpec,
+  digest: string | undefined,
+): Pick<TaskAssignment, "container" | "resolvedFrom"> {
+  if (digest === undefined) return { container };
+  const { image, pullPolicy } = container;
+  return {
+    container: { ...container, image: `${withTag(image)}@${digest}`, pullPolicy: "missing" },
+    resolvedFrom: { image, pullPolicy },
+  };
 }
 
 /** Resolves per-replica volumes to their actual names, so that agents need no support for them. */

@@ -28,6 +28,19 @@ export type CommandContext = {
   readonly source?: VersionSource | undefined;
   /** True if the coordinator has a hook for ACME DNS challenges. */
   readonly hasDnsHook?: boolean;
+  /** If absent, no tag is resolved, and a new version keeps the digest of the version before it. */
+  readonly digests?: DigestSource;
+};
+
+/** A tag to resolve. Without `refresh`, the image that the nodes already have under this tag is preferred. */
+export type DigestLookup = { readonly image: string; readonly refresh: boolean };
+
+/** Gives a command the digests that were looked up before it ran. */
+export type DigestSource = {
+  /** True if the user asked for the newest image of every tag. */
+  readonly pull: boolean;
+  /** Returns undefined if the tag could not be resolved. `current` is the digest that the service keeps in that case. */
+  readonly digestOf: (lookup: DigestLookup, current: string | undefined) => string | undefined;
 };
 
 /** The record must still have this index at commit time. Index 0 means that it must not exist. */

@@ -6,6 +6,7 @@ import { isImageName } from "../model/image-name.ts";
 import {
   type ImageContent,
   isClusterImage,
+  isReferenceOf,
   manifestOf,
   normalizeImageName,
   referenceOf,
@@ -18,6 +19,7 @@ import type { State } from "../model/world.ts";
 import type { Command, CommandOutcome } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 import { validationError, throwIfInvalid } from "./checks/validation-error.ts";
+import { currentVersion } from "./versions.ts";
 
 /**
  * How long an unused image is kept while it is tagged. This leaves time to deploy a pushed image, or to redeploy a
@@ -138,13 +140,28 @@ export function withStoredImage(state: State, action: string, spec: ServiceSpec)
   const matches = visibleImages.filter(
     (image) => (image.isCurrent && image.name === name) || shortReference(image.reference) === container.image,
   );
-  const image = (matches.find(({ stack }) => stack !== undefined) ?? matches[0])?.reference;
+  const image =
+    (matches.find(({ stack }) => stack !== undefined) ?? matches[0])?.reference ?? imageOnlyOnNodes(state, spec);
   if (image !== undefined) return { ...spec, template: { ...spec.template, container: { ...container, image } } };
   if (isClusterImage(container.image) && !keptReferences(state).has(container.image)) {
     const error = validationError(spec.name, `its image ${shortReference(container.image)} is not in the cluster`);
     throwIfInvalid(action, [{ ...error, hint: "build and send it: davit deploy --build" }]);
   }
   return spec;
+}
+
+/**
+ * Returns the image with this name that a service of the stack runs, although it has no record. That happens if it was
+ * pushed after the backup from which the coordinator was restored.
+ */
+function imageOnlyOnNodes(state: State, { stack, template }: ServiceSpec): string | undefined {
+  const name = normalizeImageName(template.container.image);
+  return [...state.service.values()]
+    .filter((service) => service.stack === stack)
+    .map((service) => currentVersion(state, service).spec.template.container.image)
+    .find(
+      (image) => isReferenceOf(image, name) && ![...state.image.values()].some(({ reference }) => reference === image),
+    );
 }
 
 /** Returns the images with this name. Without `stack`, searches all stacks. */

@@ -14,6 +14,7 @@ import { definitePortConflict, checkReplicas, checkService } from "./checks/chec
 import { type Command, type CommandContext, type CommandOutcome, unchanged } from "./command.ts";
 import { describeMode, describeSpecChange, joinDifferences } from "./stacks/describe-change.ts";
 import { checkIndex, ChangeSet, type IfMatch, type Unindexed } from "./change-set.ts";
+import { describeDigestChange, nextImageDigest, nextTemplateHash } from "./image-digests.ts";
 import { withStoredImage } from "./images.ts";
 import { resolveService } from "./resolve.ts";
 import { releaseAddress } from "./service-address.ts";
@@ -77,8 +78,10 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
       patch.image === undefined ? patchedSpec : withStoredImage(state, `update ${service.name}`, patchedSpec);
     checkService(`update ${service.name}`, spec, context);
     const modeChange = describeMode(service.mode, spec.mode);
-    const isNew = specHashes(spec, context.hash).hash !== current.hash;
+    const imageDigest = nextImageDigest(current, spec, context, patch.force === true);
+    const isNew = specHashes(spec, context.hash).hash !== current.hash || imageDigest !== current.imageDigest;
     const differences = [
+      ...describeDigestChange(current, { spec, imageDigest }),
       ...(isNew ? describeSpecChange(current.spec, spec) : []),
       ...(modeChange === undefined ? [] : [modeChange]),
       ...(patch.force === true ? ["all tasks replaced (--force)"] : []),
@@ -97,7 +100,7 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
       context,
     );
     changeSet.event(serviceEvent("service.updated", next, joinDifferences(differences)));
-    const { templateHash } = specHashes(spec, context.hash);
+    const templateHash = nextTemplateHash(current, spec, imageDigest, context);
     if (patch.force === true || templateHash !== current.templateHash)
       restartDependents(state, changeSet, [next], context);
     return changeSet.finish(next);
@@ -110,20 +113,18 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
  */
 export function restartService(input: ServiceRef): Command<Service> {
   return (state, context) => {
-    const { nowMs } = context;
     const service = findServiceForUpdate(state, "restart", input);
     if (isJobMode(service.mode))
       throw new DavitError("conflict", `cannot restart ${service.name}: it is a job`, {
         hint: `to run it now: davit job run ${service.name}`,
       });
     const changeSet = new ChangeSet();
-    const next = changeSet.replace("service", service, {
-      ...withoutStop(withoutLastChange(service)),
-      force: service.force + 1,
-      isRollback: false,
-      changeReason: "restarted by request",
-      updatedAtMs: nowMs,
-    });
+    const [current, spec] = [currentVersion(state, service), specOf(state, service)];
+    // With `pull_policy: always`, the tag may have a new digest, which makes a new version.
+    const imageDigest = nextImageDigest(current, spec, context, true);
+    const reason = joinDifferences(["restarted by request", ...describeDigestChange(current, { spec, imageDigest })]);
+    const change = { isNew: imageDigest !== current.imageDigest, force: true, reason };
+    const next = applySpec(state, changeSet, withoutStop(service), spec, change, context);
     changeSet.event(serviceEvent("service.restarted", next, "its tasks are replaced as in an update"));
     restartDependents(state, changeSet, [next], context);
     return changeSet.finish(next);
@@ -287,7 +288,7 @@ export function applySpec(
   const force = change.force ? { force: service.force + 1 } : {};
   const version = change.isNew
     ? {
-        version: addVersion(state, changeSet, service, spec, change.reason, context).version,
+        version: addVersion(state, changeSet, service, spec, change.reason, context, change.force).version,
         previousVersion: service.version,
       }
     : {};

@@ -8,6 +8,7 @@ import { specHashes } from "../model/spec-hash.ts";
 import { type State, versionKey } from "../model/world.ts";
 import type { CommandContext } from "./command.ts";
 import type { ChangeSet } from "./change-set.ts";
+import { nextImageDigest, nextTemplateHash } from "./image-digests.ts";
 
 /** Returns the stored versions of a service, oldest first. */
 export function versionsOf(state: State, serviceId: string): readonly ServiceVersion[] {
@@ -33,13 +34,17 @@ export function versionRecord(
   spec: ServiceSpec,
   reason: string,
   context: CommandContext,
+  { current, isForced }: { readonly current?: ServiceVersion; readonly isForced?: boolean } = {},
 ): ServiceVersion {
+  const imageDigest = nextImageDigest(current, spec, context, isForced);
   return {
     id: versionKey(serviceId, version),
     serviceId,
     version,
     spec,
-    ...specHashes(spec, context.hash),
+    hash: specHashes(spec, context.hash).hash,
+    templateHash: nextTemplateHash(current, spec, imageDigest, context),
+    ...(imageDigest === undefined ? {} : { imageDigest }),
     createdAtMs: context.nowMs,
     stable: false,
     reason,
@@ -56,9 +61,13 @@ export function addVersion(
   spec: ServiceSpec,
   reason: string,
   context: CommandContext,
+  isForced: boolean,
 ): ServiceVersion {
   const versions = versionsOf(state, service.id);
-  const record = versionRecord(service.id, (versions.at(-1)?.version ?? service.version) + 1, spec, reason, context);
+  const record = versionRecord(service.id, (versions.at(-1)?.version ?? service.version) + 1, spec, reason, context, {
+    current: currentVersion(state, service),
+    isForced,
+  });
   changeSet.change({ op: "put", kind: "serviceVersion", record });
   for (const id of versionsToDelete(state, service, versions))
     changeSet.change({ op: "delete", kind: "serviceVersion", id });

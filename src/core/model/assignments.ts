@@ -31,6 +31,11 @@ export type TaskAssignment = {
   /** With `onlyPrepare`: the container starts when a user attaches to it, and its input ends with the user's. */
   readonly isOneOff?: true;
   readonly container: ContainerSpec;
+  /**
+   * Set if davit has added the version's digest to `container.image`. It holds the pull policy of the specification.
+   * Agents only store it, for a restore of the coordinator.
+   */
+  readonly resolvedFrom?: Pick<ContainerSpec, "image" | "pullPolicy">;
   readonly resources: ResourceSpec;
   readonly health: HealthSpec;
   /** The values of `health` that override the image's HEALTHCHECK. Absent if there are none. */

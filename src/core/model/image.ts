@@ -65,6 +65,11 @@ export function normalizeImageName(image: string): string {
   const name = isClusterImage(image)
     ? image.slice(CLUSTER_IMAGE_PREFIX.length)
     : image.replace(/^(docker\.io\/)?(library\/(?=[^/]+$))?/, "");
+  return withTag(name);
+}
+
+/** Adds the default tag to a name that has none. */
+export function withTag(name: string): string {
   return name.lastIndexOf(":") > name.lastIndexOf("/") ? name : `${name}:latest`;
 }
 
@@ -74,6 +79,12 @@ export function referenceOf(name: string, digest: string): string {
   const path = name.slice(0, colon).split("/").map(toPathComponent).join("/");
   const tag = name.slice(colon + 1, colon + MAX_TAG_CHARS - DIGEST_CHARS);
   return `${CLUSTER_IMAGE_PREFIX}${path}:${tag}-${hexOf(digest).slice(0, DIGEST_CHARS)}`;
+}
+
+/** Whether the reference belongs to an image that was stored under this normalised name. */
+export function isReferenceOf(reference: string, name: string): boolean {
+  const digest = REFERENCE_DIGEST_SUFFIX.exec(reference)?.[1];
+  return digest !== undefined && referenceOf(name, digest) === reference;
 }
 
 /** Whether the reference names the manifest with this digest. */

@@ -127,7 +127,12 @@ export type ServiceVersion = {
   readonly spec: ServiceSpec;
   /** Hash of the normalised spec, without the number of replicas. */
   readonly hash: string;
-  /** Hash of spec.template only. Tasks of two versions with the same template hash are equally up to date. */
+  /**
+   * The registry's digest for the tag in spec.template, which all tasks of this version run. Absent if no registry has
+   * confirmed one; each node then runs the image that it has under the tag.
+   */
+  readonly imageDigest?: string;
+  /** Hash of spec.template and of the digest at creation. Tasks of two versions with the same template hash are equally up to date. */
   readonly templateHash: string;
   readonly createdAtMs: WallMs;
   /** Set by the control loop when the version has converged and its monitor period has passed without a failure. */

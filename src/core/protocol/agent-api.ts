@@ -6,7 +6,16 @@ import type { PeerMeasurement } from "../mesh/evaluate-peer.ts";
 import type { DataHistory } from "../model/data-history.ts";
 import type { NodeTrafficStats } from "../model/traffic-stats.ts";
 import type { UsageReading } from "../model/usage-counters.ts";
-import type { ImageOffer, KeepImagesResponse, KeepImagesRequest, ImageOfferResponse } from "./image-calls.ts";
+import type {
+  ImageOffer,
+  KeepImagesResponse,
+  KeepImagesRequest,
+  ImageOfferResponse,
+  InspectImageRequest,
+  InspectImageResponse,
+  ResolveImageRequest,
+  ResolveImageResponse,
+} from "./image-calls.ts";
 import type {
   ActivateRequest,
   ActivateResponse,
@@ -85,6 +94,8 @@ type Messages = {
   /** The body is a compressed image archive. */
   loadImage: { request: { query: { readonly reference: string }; bytes: ByteStream }; json: Record<string, never> };
   keepImages: { request: { json: KeepImagesRequest }; json: KeepImagesResponse };
+  inspectImage: { request: { json: InspectImageRequest }; json: InspectImageResponse };
+  resolveImage: { request: { json: ResolveImageRequest }; json: ResolveImageResponse };
 };
 
 export type AgentEndpoint = keyof Messages;
@@ -133,6 +144,8 @@ export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   offerImage: { method: "POST", path: "/v1/images/offer", scope: "agent:host" },
   loadImage: { method: "POST", path: "/v1/images/load", scope: "agent:host" },
   keepImages: { method: "POST", path: "/v1/images/keep", scope: "agent:host" },
+  inspectImage: { method: "POST", path: "/v1/images/inspect", scope: "agent:observe" },
+  resolveImage: { method: "POST", path: "/v1/images/resolve", scope: "agent:host" },
 };
 
 const TASK_PREFIX = /^\/v1\/tasks\/([0-9a-z]{25})\//;

@@ -17,3 +17,17 @@ export type KeepImagesResponse = { readonly isDone: boolean };
 
 /** The TCP port on which a node serves stored images to its peers, on its mesh address. */
 export const PEER_IMAGE_PORT = 7_376;
+
+/** Asks for the image that the node has under a name, or for the image of one of its containers. */
+export type InspectImageRequest = { readonly image: string; readonly containerId?: string };
+export type InspectImageResponse = {
+  readonly isPresent: boolean;
+  /** The digest under which the image was pulled. Absent if it was built or loaded on the node. */
+  readonly digest?: string;
+  /** The paths of the image's VOLUME instructions. */
+  readonly volumes: readonly string[];
+};
+
+/** Asks the node to look up a tag, or to confirm a digest, in the image's registry. */
+export type ResolveImageRequest = { readonly image: string };
+export type ResolveImageResponse = { readonly digest: string } | { readonly reason: string };

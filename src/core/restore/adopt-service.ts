@@ -6,10 +6,11 @@ import { deploymentKey } from "../facts/jobs.ts";
 import { needsVirtualAddress, createAddressAllocator } from "../commands/service-address.ts";
 import { versionsOf } from "../commands/versions.ts";
 import type { NodeId, ServiceId } from "../model/ids.ts";
+import { isClusterImage, isReferenceOf, shortReference, splitDigest } from "../model/image.ts";
 import { type JobRun, type JobState, runKey } from "../model/job.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import type { IngressRoutes, RoutesSection, ServiceRoutes } from "../model/routes.ts";
-import { isJobMode, type ServiceMode } from "../model/service-spec.ts";
+import { isJobMode, type ServiceMode, type ServiceSpec } from "../model/service-spec.ts";
 import { specHashes } from "../model/spec-hash.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
 import { versionKey } from "../model/world.ts";
@@ -107,7 +108,11 @@ function adoptVersion(
   const storedVersions = versionsOf(draft.state, id);
   const assignedTasks = tasks.map(({ node, assignment }): AssignedTask => {
     const task = { id: assignment.taskId, serviceId: id, nodeId: node.id, slot: assignment.slot };
-    return { assignment, values: templateValues(draft.state, task, assignment.serviceName) };
+    const container = { ...assignment.container, ...assignment.resolvedFrom };
+    return {
+      assignment: { ...assignment, container },
+      values: templateValues(draft.state, task, assignment.serviceName),
+    };
   });
   const [first, ...others] = assignedTasks;
   if (first === undefined) throw new RangeError("cannot adopt a version without tasks");
@@ -126,7 +131,10 @@ function adoptVersion(
       (candidate): candidate is IngressRoutes => candidate.kind === "ingress" && candidate.serviceId === id,
     ),
   });
+  const resolvedTask = tasks.find((task) => task.assignment.resolvedFrom !== undefined);
+  const imageDigest = splitDigest(resolvedTask?.assignment.container.image ?? "").digest;
   const record: ServiceVersion = {
+    ...(imageDigest === undefined ? {} : { imageDigest }),
     id: versionKey(id, number),
     serviceId: id,
     version: number,
@@ -139,7 +147,24 @@ function adoptVersion(
     reason: ADOPTION_REASON,
   };
   draft.apply({ op: "put", kind: "serviceVersion", record });
+  untagOlderImages(draft, spec);
   return record;
+}
+
+/**
+ * Handles a stored image that was pushed after the backup. Its name must no longer mean the older image, or the next
+ * deployment would bring the older code back.
+ */
+function untagOlderImages(draft: AdoptionDraft, { name, stack, template }: ServiceSpec): void {
+  const { image } = template.container;
+  const storedImages = [...draft.state.image.values()];
+  if (!isClusterImage(image) || storedImages.some(({ reference }) => reference === image)) return;
+  for (const older of storedImages)
+    if (older.isCurrent && (older.stack ?? stack) === stack && isReferenceOf(image, older.name))
+      draft.apply({ op: "put", kind: "image", record: { ...older, isCurrent: false } });
+  draft.addNote(
+    `${name} runs the image ${shortReference(image)}, which was pushed after the backup was made. Deployments keep it. To store it on the coordinator, push or build it again`,
+  );
 }
 
 function adoptTask(

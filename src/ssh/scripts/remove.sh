@@ -22,7 +22,7 @@ remove_docker_objects() {
   containers=$(docker ps -aq --filter "label=davit.cluster=$cluster")
   if [ -n "$containers" ]; then
     docker stop -t 10 $containers >/dev/null 2>&1
-    try docker rm -f -v $containers
+    try docker rm -f $containers
     echo "removed $(echo "$containers" | wc -l) containers"
   fi
   if docker network inspect davit0 >/dev/null 2>&1; then

@@ -2,6 +2,9 @@
 // the planner must reach a steady state.
 
 import { describe, expect, test } from "vitest";
+import type { Command } from "../../../src/core/commands/command.ts";
+import { addImage } from "../../../src/core/commands/images.ts";
+import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
 import type { NodeStateReport } from "../../../src/core/model/node-state-report.ts";
 import type { RoutesSection } from "../../../src/core/model/routes.ts";
@@ -11,6 +14,7 @@ import { buildMeshSection, buildNetworkSection } from "../../../src/core/routes/
 import { buildServiceSection } from "../../../src/core/routes/service-routes.ts";
 import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
 import { commandContext } from "../../fakes/command-context.ts";
+import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { template, WorldModel } from "../../fakes/world-model.ts";
 import { SeededRandom } from "../../sim/kernel/seeded-random.ts";
 
@@ -261,4 +265,46 @@ test("a restored coordinator cancels the deletions of volume data that were pend
   const { world, notes } = restored(now, backup);
   expect(world.state.volumeDeletion.size).toBe(0);
   expect(notes).toEqual([expect.stringContaining("the deletion of volume data on n2 is cancelled")]);
+});
+
+describe("images after a restore", () => {
+  const specOf = (image: string) => stackOf("shop", [serviceOf("shop", "web", { image })]);
+
+  function apply<Result>(world: WorldModel, command: Command<Result>, digest?: string): Result {
+    const digests = { pull: digest !== undefined, digestOf: () => digest };
+    const { changes, result } = command(world.state, { ...commandContext(world.nowMs, `${world.nowMs}`), digests });
+    applyChanges(world.state, changes);
+    world.run(30_000);
+    return result;
+  }
+
+  function expectRedeployKeepsTasks(now: WorldModel, backup: State, image: string): WorldModel {
+    const { world } = restored(now, backup);
+    apply(world, deployStack(specOf(image)));
+    expect(runningIds(world)).toEqual(runningIds(now));
+    return world;
+  }
+
+  test("deploying the same file keeps a stored image that was pushed after the backup", () => {
+    const now = clusterOf(2);
+    const pushAndDeploy = (digit: string): void => {
+      const config = { digest: `sha256:${digit.repeat(64)}`, sizeBytes: 1 };
+      apply(now, addImage({ name: "own.test/same" }, { config, layers: [], platform: "linux/amd64" }));
+      apply(now, deployStack(specOf("own.test/same")));
+    };
+    for (const [id, status] of now.state.nodeStatus) now.state.nodeStatus.set(id, { ...status, protocol: 4 });
+    pushAndDeploy("a");
+    const backup = copyState(now.state);
+    pushAndDeploy("b");
+    expectRedeployKeepsTasks(now, backup, "own.test/same");
+  });
+
+  test("deploying the same file keeps a digest that was pulled after the backup", () => {
+    const now = clusterOf(2);
+    apply(now, deployStack(specOf("web:1")), "sha256:a");
+    const backup = copyState(now.state);
+    apply(now, deployStack(specOf("web:1")), "sha256:b");
+    const { state } = expectRedeployKeepsTasks(now, backup, "web:1");
+    expect([...state.serviceVersion.values()].at(-1)?.imageDigest).toBe("sha256:b");
+  });
 });

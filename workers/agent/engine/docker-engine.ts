@@ -1,6 +1,7 @@
 // Implements the ContainerEngine interface with Docker's HTTP API on its Unix socket. Each method makes one or two API
 // calls and contains no scheduling logic.
 
+import { splitDigest, withTag } from "../../../src/core/model/image.ts";
 import type { ResourceSpec } from "../../../src/core/model/service-spec.ts";
 import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
 import {
@@ -28,6 +29,7 @@ import { startExec } from "./exec.ts";
 import { bodyOf, CALL_TIMEOUT_MS, EngineHttp, PING_TIMEOUT_MS } from "./http-client.ts";
 import { loadImage, saveImage } from "./image-archives.ts";
 import { registryAuth, splitReference } from "./image-reference.ts";
+import { emptyImageVolumes, imageVolumesOf } from "./image-volumes.ts";
 import { classifyPullError } from "./pull-errors.ts";
 import { checkProgress, LogFrameDecoder, readJsonLines } from "./streams.ts";
 import {
@@ -42,6 +44,7 @@ import {
   readImage,
   readListedContainer,
   readMembers,
+  readRegistrySettings,
 } from "./wire.ts";
 
 /**
@@ -89,6 +92,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
       cpus: info.NCPU,
       memoryBytes: info.MemTotal,
       rootDir: info.DockerRootDir,
+      registries: readRegistrySettings(info),
     };
   }
 
@@ -114,11 +118,19 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
     const created = (await this.#http.json("/containers/create", {
       method: "POST",
       query: { name: request.name },
-      body: renderCreateBody(request, configs),
+      body: renderCreateBody(await this.#withImageVolumes(request), configs),
       timeoutMs: START_TIMEOUT_MS,
       description: `create container ${request.name}`,
     })) as { readonly Id: string };
     return created.Id;
+  }
+
+  async #withImageVolumes(request: ContainerRequest): Promise<ContainerRequest> {
+    const { task } = request;
+    const volumes = imageVolumesOf(request, (await this.inspectImage(task.container.image))?.volumes ?? []);
+    for (const { volume } of volumes) await this.createVolume(volume);
+    const mounts = [...task.container.mounts, ...volumes.map(({ mount }) => mount)];
+    return { ...request, task: { ...task, container: { ...task.container, mounts } } };
   }
 
   async startContainer(id: string): Promise<void> {
@@ -147,12 +159,18 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
   }
 
   async removeContainer(id: string): Promise<void> {
-    const call = {
-      method: "DELETE",
-      query: { force: "1", v: "1" },
-      description: `remove container ${id.slice(0, 12)}`,
-    } as const;
-    await ignoreNotFound(this.#http.json(`/containers/${id}`, call));
+    const description = `remove container ${id.slice(0, 12)}`;
+    const container = await ignoreNotFound(this.#http.json(`/containers/${id}/json`, { description }));
+    await ignoreNotFound(
+      this.#http.json(`/containers/${id}`, { method: "DELETE", query: { force: "1" }, description }),
+    );
+    if (container === undefined) return;
+    // Docker refuses while the container of another attempt has the volume.
+    for (const name of await emptyImageVolumes(container as InspectJson))
+      await ignoreNotFound(
+        this.#http.json(`/volumes/${name}`, { method: "DELETE", description: `remove volume ${name}` }),
+        ["not_found", "conflict"],
+      );
   }
 
   async #post(
@@ -264,6 +282,18 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
     } finally {
       clearTimeout(timer);
     }
+    await this.#tagPulledImage(reference);
+  }
+
+  /**
+   * A pull by digest sets no tag. With the tag, the node can run the image for a new service while the registry is
+   * down.
+   */
+  async #tagPulledImage(reference: string): Promise<void> {
+    const { name, digest } = splitDigest(reference);
+    if (digest === undefined || name !== withTag(name)) return;
+    const { repository, tag } = splitReference(name);
+    await this.#post(`/images/${reference}/tag`, { repo: repository, tag }, CALL_TIMEOUT_MS, `tag image ${name}`);
   }
 
   loadImage(archive: AsyncIterable<Uint8Array>): Promise<void> {

@@ -37,3 +37,10 @@ export function splitReference(reference: string): { readonly repository: string
     ? { repository: reference.slice(0, colonIndex), tag: reference.slice(colonIndex + 1) }
     : { repository: reference, tag: "latest" };
 }
+
+/** Returns the repository's path in its registry, such as "library/nginx" for "nginx:1". */
+export function repositoryPathOf(reference: string): string {
+  const { repository } = splitReference(reference);
+  const path = repository.replace(/^(?:[^/]*[.:A-Z][^/]*|localhost)\//, "");
+  return registryOf(reference) === "docker.io" && !path.includes("/") ? `library/${path}` : path;
+}

@@ -2,12 +2,14 @@
 // ContainerEngine interface.
 
 import { parsePort } from "../../../src/core/facts/ports.ts";
+import { posix } from "node:path";
 import type {
   ContainerState,
   EngineContainer,
   EngineEvent,
   EngineImage,
   NetworkMember,
+  RegistrySettings,
 } from "../../../src/ports/container-engine.ts";
 
 export type ListJson = {
@@ -28,6 +30,7 @@ export type InspectJson = {
     /** Keyed by port and protocol: "8080/tcp". */
     readonly ExposedPorts?: Readonly<Record<string, unknown>> | null;
   };
+  readonly Mounts?: readonly { readonly Name?: string; readonly Source: string }[] | null;
   readonly NetworkSettings?: { readonly SandboxKey?: string };
   readonly HostConfig?: { readonly NetworkMode?: string };
   readonly State: {
@@ -52,7 +55,10 @@ export type ImageJson = {
   readonly Created?: string;
   readonly Size?: number;
   readonly RootFS?: { readonly Layers?: readonly string[] | null };
-  readonly Config?: { readonly Healthcheck?: { readonly Test?: readonly string[] } | null };
+  readonly Config?: {
+    readonly Healthcheck?: { readonly Test?: readonly string[] } | null;
+    readonly Volumes?: Readonly<Record<string, unknown>> | null;
+  };
 };
 
 export type InfoJson = {
@@ -64,6 +70,12 @@ export type InfoJson = {
   readonly NCPU: number;
   readonly MemTotal: number;
   readonly DockerRootDir: string;
+  readonly HttpsProxy?: string;
+  readonly NoProxy?: string;
+  readonly RegistryConfig?: {
+    readonly Mirrors?: readonly string[] | null;
+    readonly IndexConfigs?: Readonly<Record<string, { readonly Secure: boolean }>> | null;
+  } | null;
 };
 
 export type NetworkJson = {
@@ -160,11 +172,25 @@ export function readImage(json: ImageJson): EngineImage {
   return {
     id: json.Id,
     ...(digest === undefined ? {} : { digest }),
+    repoDigests: json.RepoDigests ?? [],
+    volumes: Object.keys(json.Config?.Volumes ?? {}).map((path) => posix.resolve("/", path)),
     tags: json.RepoTags ?? [],
     createdAtMs: readTime(json.Created ?? "") ?? 0,
     sizeBytes: json.Size ?? 0,
     layers: json.RootFS?.Layers ?? [],
     hasHealthCheck: test.length > 0 && test[0] !== "NONE",
+  };
+}
+
+/** Reads the registry settings from the response of GET /info. */
+export function readRegistrySettings({ RegistryConfig, HttpsProxy = "", NoProxy = "" }: InfoJson): RegistrySettings {
+  return {
+    mirrors: RegistryConfig?.Mirrors ?? [],
+    insecureHosts: Object.entries(RegistryConfig?.IndexConfigs ?? {}).flatMap(([host, { Secure }]) =>
+      Secure ? [] : host,
+    ),
+    ...(HttpsProxy === "" ? {} : { proxy: HttpsProxy }),
+    noProxy: NoProxy.split(",").map((domain) => domain.trim().replace(/^\*?\.|:\d+$/g, "")),
   };
 }
 

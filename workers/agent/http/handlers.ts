@@ -18,7 +18,7 @@ import type { BulkContext } from "./context.ts";
 import { serveExec } from "./exec.ts";
 import { runHostCommand } from "./host-command.ts";
 import { serveHostStream } from "./host-stream.ts";
-import { loadImage } from "./images.ts";
+import { inspectImage, loadImage, resolveImage } from "./images.ts";
 import { sendLogs } from "./logs.ts";
 import { measurePeers } from "./peers.ts";
 import { readUsage } from "./usage.ts";
@@ -116,6 +116,8 @@ const HANDLERS: {
       return {};
     },
   },
+  inspectImage: { format: "json", handle: async (context, { json }) => await inspectImage(context, await json()) },
+  resolveImage: { format: "json", handle: async (context, { json }) => await resolveImage(context, await json()) },
   keepImages: { format: "json", handle: async ({ images }, { json }) => await images.keep(await json()) },
 };
 

@@ -1,5 +1,12 @@
-// Loads an image from the coordinator into Docker.
+// Serves the coordinator's requests about images: loads an image into Docker, inspects one, or asks its registry.
 
+import type {
+  InspectImageRequest,
+  InspectImageResponse,
+  ResolveImageRequest,
+  ResolveImageResponse,
+} from "../../../src/core/protocol/image-calls.ts";
+import { registryOf, repositoryPathOf } from "../engine/image-reference.ts";
 import type { BulkContext } from "./context.ts";
 
 /**
@@ -15,4 +22,25 @@ export async function loadImage(
 ): Promise<void> {
   const { decompressed, withIdleTimeout } = await import("../../../src/images/streams.ts");
   await images.load(reference, decompressed(withIdleTimeout(compressed, core.clock, IDLE_TIMEOUT_MS)));
+}
+
+export async function inspectImage(
+  { engine, core }: BulkContext,
+  { image, containerId }: InspectImageRequest,
+): Promise<InspectImageResponse> {
+  const reference = containerId === undefined ? image : (core.view.container(containerId)?.imageId ?? "");
+  const found = reference === "" ? undefined : await engine.inspectImage(reference);
+  if (found === undefined) return { isPresent: false, volumes: [] };
+  const repositoryOf = (name: string): string => `${registryOf(name)}/${repositoryPathOf(name)}`;
+  const digest = found.repoDigests?.find((name) => repositoryOf(name) === repositoryOf(image))?.split("@")[1];
+  return { isPresent: true, ...(digest === undefined ? {} : { digest }), volumes: found.volumes ?? [] };
+}
+
+export async function resolveImage(
+  { engine, core }: BulkContext,
+  { image }: ResolveImageRequest,
+): Promise<ResolveImageResponse> {
+  const { resolveDigest } = await import("../images/registry-client.ts");
+  const { registries = { mirrors: [], insecureHosts: [], noProxy: [] } } = await engine.info();
+  return await resolveDigest(image, core.assignments.logins[registryOf(image)], registries);
 }

@@ -71,6 +71,8 @@ export function imageAfterFailure(
 function pullFailureReason(image: string, outcome: Extract<Outcome, { ok: false }>, nodeName: string): string {
   switch (outcome.fault) {
     case "image_not_found":
+      if (image.includes("@"))
+        return `image ${image} was not found: its registry may have deleted this digest. Push it again, or deploy the tag's current image with davit deploy --pull`;
       return `image ${image} was not found: check its name and tag, or push it`;
     case "registry_denied":
       return `image ${image}: its registry refused (${outcome.reason}); it does not exist there, or needs \`davit registry login\``;

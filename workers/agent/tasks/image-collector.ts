@@ -3,7 +3,7 @@
 // are also tracked by ID, because an image becomes untagged when its tag moves to a newer image.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
-import { isClusterImage } from "../../../src/core/model/image.ts";
+import { isClusterImage, splitDigest, withTag } from "../../../src/core/model/image.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
 import type { Log } from "../../../src/ports/log.ts";
@@ -134,7 +134,7 @@ export class ImageCollector {
     const { assignments, view } = this.#context.core;
     const runningTasks = [...assignments.tasks.values()].filter(({ desired }) => desired === "running");
     return new Set([
-      ...runningTasks.map(({ container }) => container.image),
+      ...runningTasks.flatMap(({ container }) => namesOf(container.image)),
       ...view.containers.map(({ imageId }) => imageId),
     ]);
   }
@@ -150,7 +150,7 @@ export class ImageCollector {
     };
     for (const id of core.view.imageIds) lastUsed[id] = nowMs;
     core.view.imageIds.clear();
-    for (const reference of core.view.images.keys()) lastUsed[reference] ??= nowMs;
+    for (const reference of [...core.view.images.keys()].flatMap(namesOf)) lastUsed[reference] ??= nowMs;
     for (const id of fetchedIds) lastUsed[id] ??= nowMs;
     const expendableImages = this.#isDiskNearlyFull()
       ? await this.#expendableImages(Object.keys(lastUsed), fetchedIds)
@@ -179,4 +179,10 @@ export class ImageCollector {
  */
 async function hasTag(engine: ContainerEngine, id: string): Promise<boolean> {
   return ((await engine.inspectImage(id))?.tags.length ?? 0) > 0;
+}
+
+/** A pull of "web:1@sha256:…" also sets the tag "web:1", and the image stays until both names are removed. */
+function namesOf(reference: string): readonly string[] {
+  const { name } = splitDigest(reference);
+  return name !== reference && name === withTag(name) ? [reference, name] : [reference];
 }

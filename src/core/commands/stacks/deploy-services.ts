@@ -3,13 +3,14 @@
 import { DavitError } from "../../model/errors.ts";
 import { shortReference } from "../../model/image.ts";
 import { isPublishedBy, type PublishedPort } from "../../model/published-port.ts";
-import type { Service } from "../../model/records.ts";
+import type { Service, ServiceVersion } from "../../model/records.ts";
 import { isJobMode, type ServiceSpec, type StackSpec } from "../../model/service-spec.ts";
 import { specHashes } from "../../model/spec-hash.ts";
 import type { State } from "../../model/world.ts";
 import { canResize } from "../../plan/rollout/resize.ts";
 import type { CommandContext } from "../command.ts";
 import { describeMode, describeSpecChange, joinDifferences, renderMode, renderRoutes } from "./describe-change.ts";
+import { describeDigestChange, followsTag, nextImageDigest, nextTemplateHash } from "../image-digests.ts";
 import { releaseAddress, needsVirtualAddress } from "../service-address.ts";
 import { applySpec, checkPorts, serviceEvent, withoutStop } from "../services.ts";
 import { deployUnchangedService } from "../retry-rollout.ts";
@@ -24,8 +25,12 @@ export function deployService(deploy: DeployContext, spec: ServiceSpec, stackSer
   }
   checkPorts(spec, [...specsOutside(state, deploy.stack), ...stackServices.slice(0, stackServices.indexOf(spec))]);
   if (existing === undefined) createService(deploy, spec);
-  else if (!updateExisting(deploy, existing, spec))
+  else if (!updateExisting(deploy, existing, spec)) {
     deploy.steps.push(deployUnchangedService(state, deploy.changeSet, existing, deploy.context.nowMs));
+    const { image, pullPolicy } = spec.template.container;
+    if (pullPolicy === "always" && followsTag(spec) && deploy.context.digests?.pull !== true)
+      deploy.warnings.push(`${spec.name} is unchanged, so ${image} is not pulled; to look for a newer one, use --pull`);
+  }
 }
 
 function createService(deploy: DeployContext, spec: ServiceSpec): void {
@@ -66,12 +71,16 @@ export function changedTemplates(state: State, spec: StackSpec, context: Command
   for (const service of state.service.values()) {
     const next = spec.services.find(({ name }) => name === service.name && service.stack === spec.name);
     if (next === undefined || isJobMode(next.mode)) continue;
-    const { templateHash } = specHashes(next, context.hash);
-    const current = currentVersion(state, service);
-    if (templateHash !== current.templateHash && !canResize(current.spec.template, next.template))
-      changed.add(service.name);
+    if (needsNewTasks(currentVersion(state, service), next, context)) changed.add(service.name);
   }
   return changed;
+}
+
+function needsNewTasks(current: ServiceVersion, spec: ServiceSpec, context: CommandContext): boolean {
+  const imageDigest = nextImageDigest(current, spec, context);
+  if (imageDigest !== current.imageDigest) return true;
+  const hasNewTemplate = nextTemplateHash(current, spec, imageDigest, context) !== current.templateHash;
+  return hasNewTemplate && !canResize(current.spec.template, spec.template);
 }
 
 /** Updates the service to match `spec`. Returns false if nothing differs. */
@@ -87,12 +96,13 @@ function updateExisting(deploy: DeployContext, service: Service, spec: ServiceSp
       },
     );
   }
-  const hashes = specHashes(spec, context.hash);
-  const isNewVersion = hashes.hash !== current.hash;
   const modeChange = describeMode(service.mode, spec.mode);
   const force = deploy.servicesToRestart.has(spec.name) && !isJobMode(spec.mode);
+  const imageDigest = nextImageDigest(current, spec, context, force);
+  const isNewVersion = specHashes(spec, context.hash).hash !== current.hash || imageDigest !== current.imageDigest;
   if (!isNewVersion && modeChange === undefined && !force && service.stopped !== true) return false;
   const description = joinDifferences([
+    ...describeDigestChange(current, { spec, imageDigest }),
     ...(isNewVersion ? describeSpecChange(current.spec, spec) : []),
     ...(modeChange === undefined ? [] : [modeChange]),
     ...(force ? ["restarted with a service that it depends on"] : []),
@@ -108,8 +118,7 @@ function updateExisting(deploy: DeployContext, service: Service, spec: ServiceSp
     context,
   );
   changeSet.event(serviceEvent("service.updated", next, description));
-  const isInPlace = canResize(current.spec.template, spec.template);
-  const replacesTasks = force || (hashes.templateHash !== current.templateHash && !isInPlace);
+  const replacesTasks = force || needsNewTasks(current, spec, context);
   addStep(deploy, "update", "service", spec.name, description, "service.updated", replacesTasks);
   return true;
 }

@@ -35,13 +35,14 @@ export function canResize(before: TaskTemplate, after: TaskTemplate): boolean {
  */
 export function resizableTask(
   view: ClusterView,
-  { service, version }: ServiceSnapshot,
+  { service, version, versionOf }: ServiceSnapshot,
   slot: Slot,
 ): EvaluatedTask | undefined {
   const [task] = slot.active;
   if (task?.record.nodeId === undefined || slot.active.length !== 1 || slot.terminating.length > 0) return undefined;
   const { record, status, template: before } = task;
   if (record.force < service.force) return undefined;
+  if (versionOf(record.specVersion)?.imageDigest !== version.imageDigest) return undefined;
   const after = version.spec.template;
   if (before === undefined || !canResize(before, after)) return undefined;
   const usage = view.usage.usageOf(task.record.nodeId);

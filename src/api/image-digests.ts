@@ -1,0 +1,115 @@
+// Resolves image tags to digests for deployments, updates and restarts. Nodes ask the registries, because they have the
+// network access and the CA certificates that pulls use, and the coordinator may not.
+
+import type { ImageCheckView } from "../contract/images.ts";
+import type { Command, DigestLookup, DigestSource } from "../core/commands/command.ts";
+import { followsTag } from "../core/commands/image-digests.ts";
+import { currentVersion } from "../core/commands/versions.ts";
+import { DavitError, reasonOf } from "../core/model/errors.ts";
+import type { NodeId } from "../core/model/ids.ts";
+import type { ResolveImageResponse } from "../core/protocol/image-calls.ts";
+import type { Backend } from "./backend.ts";
+import { optionalField } from "./view-helpers.ts";
+
+/** The number of nodes that are asked for their local image. It limits the requests in a large cluster. */
+const MAX_INSPECTED_NODES = 32;
+/** The number of nodes that ask the registry. There are several, because not every node may reach it. */
+const MAX_RESOLVING_NODES = 3;
+
+type ResolvedCommand<Result> = { readonly command: Command<Result>; readonly warnings: readonly string[] };
+
+/**
+ * Looks up the tags that the command needs, and returns the command with their digests. A tag that cannot be resolved
+ * blocks nothing, except that `pull` throws `unavailable` if a registry has resolved the tag before.
+ */
+export async function withImageDigests<Result>(
+  backend: Backend,
+  command: Command<Result>,
+  pull = false,
+): Promise<ResolvedCommand<Result>> {
+  const using =
+    (digestOf: DigestSource["digestOf"]): Command<Result> =>
+    (state, context) =>
+      command(state, { ...context, digests: { pull, digestOf } });
+  const keyOf = ({ image, refresh }: DigestLookup): string => `${image} ${refresh}`;
+  const lookups = new Map<string, DigestLookup>();
+  const pinnedImages = new Set<string>();
+  // The dry run finds the tags, and rejects an invalid request before any registry is asked.
+  backend.dryRun(
+    using((lookup, current) => {
+      lookups.set(keyOf(lookup), lookup);
+      if (current !== undefined) pinnedImages.add(lookup.image);
+      return undefined;
+    }),
+  );
+  const digests = new Map<string, string>();
+  const warnings: string[] = [];
+  const resolve = async (lookup: DigestLookup): Promise<void> => {
+    const result = await resolveTag(backend, lookup);
+    if ("digest" in result) return void digests.set(keyOf(lookup), result.digest);
+    const message = `cannot look for a newer ${lookup.image}: ${result.reason}`;
+    if (pull && pinnedImages.has(lookup.image))
+      throw new DavitError("unavailable", `${message}; nothing was deployed`, {
+        hint: "try again later, or leave out --pull to keep the images that run",
+      });
+    if (pull || pinnedImages.has(lookup.image)) warnings.push(message);
+  };
+  await Promise.all([...lookups.values()].map(resolve));
+  return { command: using((lookup) => digests.get(keyOf(lookup))), warnings: warnings.toSorted() };
+}
+
+/** Compares the digest of each service with the digest that its tag has now. */
+export async function checkImages(backend: Backend, stack: string | undefined): Promise<readonly ImageCheckView[]> {
+  const { state } = backend.world();
+  const versions = [...state.service.values()]
+    .filter((service) => stack === undefined || service.stack === stack)
+    .map((service) => currentVersion(state, service))
+    .filter(({ spec }) => followsTag(spec))
+    .toSorted((a, b) => (a.spec.name < b.spec.name ? -1 : 1));
+  const lookups = new Map<string, Promise<ResolveImageResponse>>();
+  const views = versions.map(async ({ spec, imageDigest }): Promise<ImageCheckView> => {
+    const { image } = spec.template.container;
+    const lookup = lookups.get(image) ?? resolveTag(backend, { image, refresh: true });
+    lookups.set(image, lookup);
+    const result = await lookup;
+    const view = { service: spec.name, image, ...optionalField("digest", imageDigest) };
+    if ("reason" in result) return { ...view, state: "unknown", reason: result.reason };
+    if (imageDigest === undefined)
+      return { ...view, latestDigest: result.digest, state: "unknown", reason: "its version records no digest" };
+    return { ...view, latestDigest: result.digest, state: result.digest === imageDigest ? "current" : "outdated" };
+  });
+  return await Promise.all(views);
+}
+
+async function resolveTag(backend: Backend, { image, refresh }: DigestLookup): Promise<ResolveImageResponse> {
+  const { state, presence } = backend.world();
+  const nodeIds = [...state.node.values()].map(({ id }) => id).filter((id) => presence.get(id) === "ready");
+  const inspections = await Promise.all(
+    nodeIds.slice(0, MAX_INSPECTED_NODES).map(async (id) => {
+      const local = await backend.inspectImage(id, { image }).catch(() => undefined);
+      return local === undefined ? [] : [{ id, ...local }];
+    }),
+  );
+  const nodes = inspections.flat().toSorted((a, b) => Number(b.isPresent) - Number(a.isPresent));
+  if (nodes.length === 0)
+    return { reason: "no node can ask its registry: the nodes are down, or their agents need davit upgrade" };
+  const localDigests = new Set(nodes.filter(({ isPresent }) => isPresent).map(({ digest }) => digest));
+  if (!refresh && localDigests.has(undefined)) return { reason: "it was built or loaded on a node" };
+  // As in Docker, an image that is present is not updated. The registry must still have it, for the other nodes.
+  const reference = !refresh && localDigests.size === 1 ? `${image}@${[...localDigests].join("")}` : image;
+  return await askRegistry(
+    backend,
+    nodes.slice(0, MAX_RESOLVING_NODES).map(({ id }) => id),
+    reference,
+  );
+}
+
+/** Returns the first digest that a node reports, or else the first node's reason. */
+async function askRegistry(backend: Backend, nodeIds: readonly NodeId[], image: string): Promise<ResolveImageResponse> {
+  const ask = async (id: NodeId): Promise<ResolveImageResponse> => {
+    const result = await backend.resolveImage(id, image);
+    if ("reason" in result) throw new Error(result.reason);
+    return result;
+  };
+  return await Promise.any(nodeIds.map(ask)).catch(({ errors }: AggregateError) => ({ reason: reasonOf(errors[0]) }));
+}

@@ -1,0 +1,29 @@
+// Warns about paths that an image declares with VOLUME and at which the Compose file mounts nothing. Docker Compose
+// hands such a volume to the next container. davit cannot, because the next task may run beside the old one or on
+// another node.
+
+import { posix } from "node:path";
+import { listIfSupported } from "../../client/client.ts";
+import type { StackSpec } from "../../core/model/service-spec.ts";
+import { type CliContext, printInfo } from "../context.ts";
+
+/**
+ * Returns a function that prints each warning once. A deployment calls it before it replaces tasks, and again when the
+ * new images run.
+ */
+export function createVolumeWarner(context: CliContext, stack: StackSpec): () => Promise<void> {
+  const printedWarnings = new Set<string>();
+  return async () => {
+    const client = await context.client();
+    const volumes = await listIfSupported(client("GET /v1/stacks/{name}/unmounted-volumes", { name: stack.name }));
+    for (const { service, path } of volumes) {
+      const mounts = stack.services.find(({ name }) => name === service)?.template.container.mounts;
+      if (mounts === undefined) continue;
+      const warning = mounts.some(({ target }) => posix.resolve("/", target) === path)
+        ? `warning: ${service}: the data that its running tasks have in ${path} is not copied to the new mount; it stays in a Docker volume on their nodes`
+        : `warning: ${service}: its image declares a volume at ${path}, but the file mounts nothing there, so each new task starts without the earlier data. To keep the data, add a volume: "volumes: [${path}]"`;
+      if (!printedWarnings.has(warning)) printInfo(context, warning);
+      printedWarnings.add(warning);
+    }
+  };
+}

@@ -1,0 +1,76 @@
+// Records the digest that a service's containers run, if its version has none: the version is from an earlier release,
+// or the registry was down when it was deployed. No task is replaced. If the containers run different images, or no
+// registry knows the image, the version stays without a digest.
+
+import { adoptImageDigest, followsTag } from "../../core/commands/image-digests.ts";
+import { currentVersion } from "../../core/commands/versions.ts";
+import { type RunningContainer, runningContainers } from "../../core/facts/running-containers.ts";
+import { reasonOf } from "../../core/model/errors.ts";
+import type { ServiceVersion } from "../../core/model/records.ts";
+import type { AgentCalls } from "../agent-client/agent-calls.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+
+/** Nothing waits for an adoption, so the controller polls instead of running after each status report. */
+const CHECK_INTERVAL_MS = 15_000;
+/** The time until the same containers are examined again. A registry that was down may be back. */
+const RETRY_INTERVAL_MS = 600_000;
+
+type ImageCalls = Pick<AgentCalls, "inspectImage" | "resolveImage">;
+
+export class DigestAdoptionController extends Controller {
+  readonly #calls: ImageCalls;
+  /** The last attempt for each service. `subject` lists its containers and the versions of their agents. */
+  readonly #attempts = new Map<string, { readonly subject: string; readonly atMs: number }>();
+
+  constructor(context: ControllerContext, calls: ImageCalls) {
+    super(context, { name: "image-digests" });
+    this.#calls = calls;
+  }
+
+  protected override reconcile(): NextRunMs {
+    const { queue, clock, worldOf } = this.context;
+    const { state } = queue;
+    const containersByService = runningContainers(worldOf(state));
+    for (const id of this.#attempts.keys()) if (!state.service.has(id)) this.#attempts.delete(id);
+    for (const service of state.service.values()) {
+      const version = currentVersion(state, service);
+      const containers = (containersByService.get(service.id) ?? []).filter(
+        (container) => container.version.templateHash === version.templateHash,
+      );
+      if (version.imageDigest !== undefined || !followsTag(version.spec) || containers.length === 0) continue;
+      const subject = containers
+        .map(({ containerId, nodeId }) => `${containerId}/${state.nodeStatus.get(nodeId)?.agentVersion}`)
+        .join(" ");
+      const last = this.#attempts.get(service.id);
+      if (last?.subject === subject && Math.abs(clock.nowMs() - last.atMs) < RETRY_INTERVAL_MS) continue;
+      this.#attempts.set(service.id, { subject, atMs: clock.nowMs() });
+      this.jobs.run(service.id, () => this.#adopt(version, containers));
+    }
+    return CHECK_INTERVAL_MS;
+  }
+
+  async #adopt(version: ServiceVersion, containers: readonly RunningContainer[]): Promise<undefined> {
+    const digest = await this.#confirmedDigest(version.spec.template.container.image, containers).catch(
+      (error: unknown) => {
+        this.context.log.debug("cannot read the digest", { service: version.spec.name, reason: reasonOf(error) });
+        return undefined;
+      },
+    );
+    if (digest !== undefined) await this.context.queue.commit((state) => adoptImageDigest(state, version, digest));
+    return undefined;
+  }
+
+  /** Returns the digest that all containers run, if other nodes can pull it from the registry. */
+  async #confirmedDigest(image: string, containers: readonly RunningContainer[]): Promise<string | undefined> {
+    const { node: nodes } = this.context.queue.state;
+    const digests = new Set<string | undefined>();
+    for (const { nodeId, containerId } of containers) {
+      const node = nodes.get(nodeId);
+      digests.add(node && (await this.#calls.inspectImage(node, { image, containerId })).digest);
+    }
+    const [digest] = digests;
+    const node = nodes.get(containers[0]?.nodeId ?? "");
+    if (digests.size > 1 || digest === undefined || node === undefined) return undefined;
+    return "digest" in (await this.#calls.resolveImage(node, `${image}@${digest}`)) ? digest : undefined;
+  }
+}

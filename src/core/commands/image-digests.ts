@@ -1,0 +1,93 @@
+// Decides which digest of its image a service version runs. The digest is stored beside the specification, so a Compose
+// file with a tag stays equal to the version that it created. Pure.
+
+import { isFunction } from "../model/function.ts";
+import { isClusterImage, normalizeImageName, shortDigest, splitDigest } from "../model/image.ts";
+import type { ServiceVersion } from "../model/records.ts";
+import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
+import { specHashes } from "../model/spec-hash.ts";
+import type { State } from "../model/world.ts";
+import { canResize } from "../plan/rollout/resize.ts";
+import { ChangeSet } from "./change-set.ts";
+import type { CommandContext, CommandOutcome } from "./command.ts";
+
+/**
+ * Whether versions of this specification record a digest. A job with `pull_policy: always` does not, because each of
+ * its runs pulls the tag.
+ */
+export function followsTag({ mode, template: { container } }: ServiceSpec): boolean {
+  const { image, pullPolicy } = container;
+  if (isFunction(container) || isClusterImage(image) || splitDigest(image).digest !== undefined) return false;
+  return pullPolicy === "missing" || (pullPolicy === "always" && !isJobMode(mode));
+}
+
+/** Returns the digest that a service runs after a change to `spec`. `isForced` is true for a restart. */
+export function nextImageDigest(
+  current: ServiceVersion | undefined,
+  spec: ServiceSpec,
+  context: CommandContext,
+  isForced = false,
+): string | undefined {
+  if (!followsTag(spec)) return undefined;
+  const { digests } = context;
+  const { image, pullPolicy } = spec.template.container;
+  const hasSameTag = normalizeImageName(current?.spec.template.container.image ?? "") === normalizeImageName(image);
+  const keptDigest = hasSameTag ? current?.imageDigest : undefined;
+  const keepsTasks =
+    current !== undefined && (hasTemplate(current, spec, context) || canResize(current.spec.template, spec.template));
+  const refresh = digests?.pull === true || (pullPolicy === "always" && (isForced || !keepsTasks));
+  if (!refresh && (keptDigest !== undefined || keepsTasks)) return keptDigest;
+  return digests?.digestOf({ image, refresh }, keptDigest) ?? keptDigest;
+}
+
+/**
+ * Returns the template hash for a new version. A different digest gives a different hash, so that tasks are replaced.
+ * A version that adopted its digest later has a hash without it, and passes that hash on.
+ */
+export function nextTemplateHash(
+  current: ServiceVersion | undefined,
+  spec: ServiceSpec,
+  imageDigest: string | undefined,
+  context: CommandContext,
+): string {
+  if (current !== undefined && current.imageDigest === imageDigest && hasTemplate(current, spec, context))
+    return current.templateHash;
+  return templateHashWith(spec, imageDigest, context);
+}
+
+/** Compares hashes, because a version that was restored from the nodes has its original hash but not all its fields. */
+function hasTemplate(version: ServiceVersion, spec: ServiceSpec, context: CommandContext): boolean {
+  return [undefined, version.imageDigest].some(
+    (digest) => templateHashWith(spec, digest, context) === version.templateHash,
+  );
+}
+
+function templateHashWith(spec: ServiceSpec, imageDigest: string | undefined, { hash }: CommandContext): string {
+  const { templateHash } = specHashes(spec, hash);
+  return imageDigest === undefined ? templateHash : hash(`${templateHash}@${imageDigest}`);
+}
+
+/** Describes a change of the digest under the same tag, such as "image web:1@0a1b2c3d4e5f → web:1@6a7b8c9d0e1f". */
+export function describeDigestChange(
+  before: ServiceVersion,
+  after: Pick<ServiceVersion, "spec"> & { readonly imageDigest?: string | undefined },
+): readonly string[] {
+  const { image } = after.spec.template.container;
+  if (before.spec.template.container.image !== image || before.imageDigest === after.imageDigest) return [];
+  const withDigest = (digest: string | undefined): string =>
+    digest === undefined ? image : shortDigest(`${image}@${digest}`);
+  return [`image ${withDigest(before.imageDigest)} → ${withDigest(after.imageDigest)}`];
+}
+
+/** Records the digest that the tasks of a version run, also in the versions that share these tasks. Replaces no task. */
+export function adoptImageDigest(
+  state: State,
+  { serviceId, templateHash }: ServiceVersion,
+  imageDigest: string,
+): CommandOutcome<void> {
+  const changeSet = new ChangeSet();
+  for (const version of state.serviceVersion.values())
+    if (version.serviceId === serviceId && version.templateHash === templateHash && version.imageDigest === undefined)
+      changeSet.change({ op: "put", kind: "serviceVersion", record: { ...version, imageDigest } });
+  return changeSet.finish(undefined);
+}

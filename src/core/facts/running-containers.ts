@@ -1,0 +1,23 @@
+// Finds the running containers of a service on connected nodes, so that their agents can be asked about them. Pure.
+
+import type { NodeId } from "../model/ids.ts";
+import type { ServiceVersion } from "../model/records.ts";
+import { versionKey, type World } from "../model/world.ts";
+
+export type RunningContainer = {
+  readonly nodeId: NodeId;
+  readonly containerId: string;
+  readonly version: ServiceVersion;
+};
+
+/** Returns the containers by service ID. */
+export function runningContainers({ state, presence }: World): ReadonlyMap<string, readonly RunningContainer[]> {
+  const containers = [...state.task.values()].flatMap(({ id, nodeId, serviceId, specVersion, desired }) => {
+    const status = state.taskStatus.get(id);
+    const version = state.serviceVersion.get(versionKey(serviceId, specVersion));
+    if (desired !== "running" || status?.state !== "running" || status.containerId === undefined) return [];
+    if (nodeId === undefined || presence.get(nodeId) !== "ready" || version === undefined) return [];
+    return [{ nodeId, containerId: status.containerId, version }];
+  });
+  return Map.groupBy(containers, ({ version }) => version.serviceId);
+}

@@ -1,0 +1,51 @@
+// Tests how a node asks a registry for a digest, against a registry on loopback.
+
+import { expect, onTestFinished, test } from "vitest";
+import { repositoryPathOf } from "../../workers/agent/engine/image-reference.ts";
+import { resolveDigest } from "../../workers/agent/images/registry-client.ts";
+
+const DIGEST = `sha256:${"a".repeat(64)}`;
+const SETTINGS = { mirrors: [], insecureHosts: [], noProxy: [] };
+
+function privateRegistry() {
+  const manifestMethods = new Set<string>();
+  const server = Bun.serve({
+    hostname: "127.0.0.1",
+    port: 0,
+    fetch: ({ url, method, headers }) => {
+      const { pathname, searchParams, origin } = new URL(url);
+      if (pathname === "/token")
+        return headers.get("authorization") === `Basic ${btoa("me:secret")}`
+          ? Response.json({ token: searchParams.get("scope") })
+          : new Response(null, { status: 401 });
+      manifestMethods.add(method);
+      const challenge = { "www-authenticate": `Bearer realm="${origin}/token",service="test"` };
+      if (headers.get("authorization") !== "Bearer repository:team/web:pull")
+        return new Response(null, { status: 401, headers: challenge });
+      const isFound =
+        pathname === "/v2/team/web/manifests/1" && headers.get("accept")?.includes("image.index") === true;
+      return new Response(null, isFound ? { headers: { "docker-content-digest": DIGEST } } : { status: 404 });
+    },
+  });
+  onTestFinished(() => server.stop(true));
+  return { repository: `127.0.0.1:${server.port}/team/web`, manifestMethods };
+}
+
+test("a node gets a token with the stored login, and reads the digest with HEAD only", async () => {
+  const { repository, manifestMethods } = privateRegistry();
+  const login = { username: "me", password: "secret" };
+  expect(await resolveDigest(`${repository}:1`, login, SETTINGS)).toEqual({ digest: DIGEST });
+  expect(await resolveDigest(`${repository}:2`, login, SETTINGS)).toEqual({
+    reason: expect.stringContaining("no such image"),
+  });
+  expect(await resolveDigest(`${repository}:1`, undefined, SETTINGS)).toEqual({
+    reason: expect.stringContaining("davit registry login"),
+  });
+  expect([...manifestMethods]).toEqual(["HEAD"]);
+});
+
+test("the path of an official image on Docker Hub starts with library", () => {
+  expect(
+    ["nginx:1", "docker.io/nginx", "team/web", "localhost/web", "a.test:5000/web:1"].map(repositoryPathOf),
+  ).toEqual(["library/nginx", "library/nginx", "team/web", "web", "web"]);
+});

@@ -1,0 +1,136 @@
+// Tests that a service version runs one digest of its tag, when that digest changes, and the warning about an image's
+// own volumes.
+
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { DigestAdoptionController } from "../../src/coordinator/images/digest-adoption-controller.ts";
+import { taskAssignment } from "../../src/core/assignments/assignments.ts";
+import { serve, until } from "../api/serving.ts";
+import { controllerContext } from "../fakes/controller-context.ts";
+import { FakeClock } from "../fakes/fake-clock.ts";
+import { Harness } from "./harness.ts";
+
+const TAG = "registry.test/web:1";
+const digestOf = (digit: string) => `sha256:${digit.repeat(64)}`;
+const twice = (digit: string) => [`${TAG}@${digestOf(digit)}`, `${TAG}@${digestOf(digit)}`];
+
+async function shop(keys = "") {
+  const { client, backend } = await serve();
+  const { model } = backend;
+  for (const name of ["n1", "n2"]) model.node(name);
+  const cwd = mkdtempSync(join(tmpdir(), "davit-digests-"));
+  onTestFinished(() => rmSync(cwd, { recursive: true }));
+  const edit = (text: string) =>
+    writeFileSync(join(cwd, "compose.yaml"), `name: shop\nservices:\n  web: {image: '${TAG}', scale: 2, ${text}}`);
+  edit(keys);
+  const tasks = () => [...model.state.task.values()].filter(({ desired }) => desired === "running");
+  const run = async (...argv: string[]) => {
+    const cli = new Harness({ client, cwd });
+    const code = await cli.run(...argv);
+    backend.run(40_000);
+    for (const status of model.state.taskStatus.values())
+      model.state.taskStatus.set(status.id, { ...status, containerId: status.id });
+    return { code, output: cli.screen };
+  };
+  return {
+    backend,
+    edit,
+    run,
+    deploy: (...flags: string[]) => run("deploy", "--detach", ...flags),
+    push: (digit: string) => (backend.registry = new Map([[TAG, digestOf(digit)]])),
+    images: () => tasks().map((task) => taskAssignment(model.state, task).container.image),
+    taskIds: () => tasks().map(({ id }) => id),
+  };
+}
+
+test("all tasks of a version run one digest until deploy --pull, and a rollback brings the earlier digest back", async () => {
+  const { deploy, push, images, run, edit, taskIds } = await shop();
+  push("a");
+  await deploy();
+  push("b");
+  expect((await deploy()).output).toContain("nothing to change");
+  edit("environment: [A=1]");
+  await deploy();
+  expect(images()).toEqual(twice("a"));
+  expect((await run("image", "outdated")).output).toMatch(/shop_web +\S+ +a{12} +b{12}/);
+  expect((await deploy("--pull", "--dry-run")).output).toContain(`${TAG}@aaaaaaaaaaaa → ${TAG}@bbbbbbbbbbbb`);
+  const before = taskIds();
+  await deploy("--pull");
+  expect(images()).toEqual(twice("b"));
+  expect(taskIds().filter((id) => before.includes(id))).toEqual([]);
+  expect((await deploy("--pull")).output).toContain("nothing to change");
+  expect((await run("image", "outdated")).output).toContain("no newer image was found; services checked: 1");
+  await run("service", "rollback", "shop_web", "--detach");
+  expect(images()).toEqual(twice("a"));
+});
+
+test("with pull_policy: always, an unchanged file names --pull, and a restart or a forced update resolves the tag", async () => {
+  const { deploy, push, images, run } = await shop("pull_policy: always");
+  push("a");
+  await deploy();
+  push("b");
+  expect((await deploy()).output).toMatch(/nothing to change.*use --pull/s);
+  await run("service", "restart", "shop_web", "--detach");
+  expect(images()).toEqual(twice("b"));
+  push("c");
+  await run("service", "update", "shop_web", "--force", "--detach");
+  expect(images()).toEqual(twice("c"));
+});
+
+test("a registry that is down blocks no deployment, but --pull and image outdated fail", async () => {
+  const { deploy, push, images, run, edit, backend } = await shop("pull_policy: always");
+  push("a");
+  await deploy();
+  backend.registry = undefined;
+  edit("pull_policy: always, environment: [A=1]");
+  expect(await deploy()).toMatchObject({ code: 0, output: expect.stringContaining("cannot look for a newer") });
+  expect(images()).toEqual(twice("a"));
+  expect(await deploy("--pull")).toMatchObject({ code: 5, output: expect.stringContaining("connection refused") });
+  expect((await run("image", "outdated")).code).toBe(5);
+});
+
+test("a first deployment uses the image that the nodes have, and only the tag if it was built on a node", async () => {
+  for (const digest of [{ digest: digestOf("c") }, {}]) {
+    const { deploy, push, images, backend } = await shop();
+    push("a");
+    backend.localImageOf = () => ({ isPresent: true, volumes: [], ...digest });
+    await deploy();
+    expect(images()).toEqual("digest" in digest ? twice("c") : [TAG, TAG]);
+  }
+});
+
+test.each([
+  ["adopts the digest that all its containers run", "a", twice("a")],
+  ["stays without one if its containers run different images", "c", [TAG, TAG]],
+])("a version without a digest %s, and no task is replaced", async (_, digitOnN2, expected) => {
+  const { deploy, push, images, taskIds, edit, backend } = await shop();
+  await deploy();
+  const before = taskIds();
+  push("b");
+  expect((await deploy()).output).toContain("nothing to change");
+  backend.localImageOf = (node) => ({
+    isPresent: true,
+    volumes: [],
+    digest: digestOf(node === "n2" ? digitOnN2 : "a"),
+  });
+  const clock = new FakeClock();
+  const controller = new DigestAdoptionController(controllerContext(clock, backend.model), backend.hosts.calls);
+  controller.start();
+  await clock.advance(20_000);
+  await until(() => images()[0] === expected[0]);
+  controller.stop();
+  edit("deploy: {labels: [team=a]}");
+  await deploy();
+  expect([images(), taskIds()]).toEqual([expected, before]);
+});
+
+test("a deployment warns about each volume of the image at which the file mounts nothing", async () => {
+  const { deploy, backend } = await shop("tmpfs: [/cache/]");
+  await deploy();
+  backend.localImageOf = () => ({ isPresent: true, volumes: ["/cache", "/state"] });
+  const { output } = await deploy("--dry-run");
+  expect(output).toContain("warning: shop_web: its image declares a volume at /state");
+  expect(output).not.toContain("/cache");
+});

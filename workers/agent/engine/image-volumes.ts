@@ -1,0 +1,44 @@
+// Handles the paths that an image declares with VOLUME and at which a task mounts nothing. Docker would create an
+// anonymous volume for each container. davit creates one named volume for each task instead, so that the data survives
+// restarts and users can find it. Only empty ones are removed.
+
+import { readdir } from "node:fs/promises";
+import { posix } from "node:path";
+import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
+import type { VolumeMount } from "../../../src/core/model/mounts.ts";
+import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
+import type { InspectJson } from "./wire.ts";
+
+const NAME_PREFIX = "davit-image-volume.";
+const ANONYMOUS_NAME = /^[0-9a-f]{64}$/;
+
+type ImageVolume = { readonly volume: VolumeAssignment; readonly mount: VolumeMount };
+
+/** Returns a volume for each of the image's paths that the task does not mount. */
+export function imageVolumesOf({ task, labels }: ContainerRequest, paths: readonly string[]): readonly ImageVolume[] {
+  const mountedPaths = new Set(task.container.mounts.map(({ target }) => posix.resolve("/", target)));
+  const clusterLabel = { "davit.cluster": labels["davit.cluster"] ?? "" };
+  return paths
+    .filter((path) => !mountedPaths.has(path))
+    .map((target) => {
+      const encodedPath = target.replaceAll(/[^A-Za-z0-9]/g, (char) =>
+        char === "/" ? "." : `_${char.charCodeAt(0).toString(16)}`,
+      );
+      const name = `${NAME_PREFIX}${task.serviceName}.${task.taskId}${encodedPath}`;
+      return {
+        volume: { name, driver: "local", driverOpts: {}, labels: clusterLabel, external: false, mustExist: false },
+        mount: { kind: "volume", volume: name, target, readOnly: false },
+      };
+    });
+}
+
+/** Returns the names of a container's image volumes that hold no files. Earlier agents left them anonymous. */
+export async function emptyImageVolumes({ Mounts }: InspectJson): Promise<readonly string[]> {
+  const names: string[] = [];
+  for (const { Name = "", Source } of Mounts ?? []) {
+    if (!Name.startsWith(NAME_PREFIX) && !ANONYMOUS_NAME.test(Name)) continue;
+    const entries = await readdir(Source).catch(() => undefined);
+    if (entries?.length === 0) names.push(Name);
+  }
+  return names;
+}

@@ -1,0 +1,127 @@
+// Asks a registry for the digest of a tag, with a HEAD request. Docker's own endpoint for this downloads the manifest,
+// which counts against Docker Hub's pull limit. The client uses the engine's mirrors, proxy and certificates.
+
+import { readdir, readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { rootCertificates } from "node:tls";
+import { reasonOf } from "../../../src/core/model/errors.ts";
+import { DIGEST } from "../../../src/core/model/image.ts";
+import type { ResolveImageResponse } from "../../../src/core/protocol/image-calls.ts";
+import type { RegistryLogin, RegistrySettings } from "../../../src/ports/container-engine.ts";
+import { registryOf, repositoryPathOf, splitReference } from "../engine/image-reference.ts";
+
+/** The time for a whole lookup. A deployment waits for it if the registry is down. */
+const LOOKUP_TIMEOUT_MS = 5_000;
+const HUB_URL = "https://registry-1.docker.io";
+const CERTIFICATES_FOLDER = "/etc/docker/certs.d";
+/** The system's CA certificates on Debian and on Fedora. */
+const SYSTEM_CA_FILES = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
+/** With the index types, a multi-platform image has the digest of its index, which is valid on every node. */
+const MANIFEST_TYPES = [
+  "application/vnd.oci.image.index.v1+json",
+  "application/vnd.docker.distribution.manifest.list.v2+json",
+  "application/vnd.oci.image.manifest.v1+json",
+  "application/vnd.docker.distribution.manifest.v2+json",
+].join(", ");
+
+/** `isMirror` endpoints get no login, because it belongs to Docker Hub. */
+type Endpoint = { readonly url: string; readonly isInsecure: boolean; readonly isMirror: boolean };
+type Send = (url: URL, method: "HEAD" | "GET", headers: Record<string, string>) => Promise<Response>;
+
+export async function resolveDigest(
+  image: string,
+  login: RegistryLogin | undefined,
+  settings: RegistrySettings,
+): Promise<ResolveImageResponse> {
+  const signal = AbortSignal.timeout(LOOKUP_TIMEOUT_MS);
+  let reason = "";
+  for (const endpoint of endpointsOf(registryOf(image), settings)) {
+    try {
+      const send = await createSender(endpoint, settings, signal);
+      return { digest: await requestDigest(send, endpoint, image, endpoint.isMirror ? undefined : login) };
+    } catch (error) {
+      const cause = signal.aborted ? `no answer within ${LOOKUP_TIMEOUT_MS / 1_000} s` : reasonOf(error);
+      reason = `${new URL(endpoint.url).host}: ${cause}`;
+    }
+  }
+  return { reason };
+}
+
+/** Returns the endpoints in the order in which Docker tries them. */
+function endpointsOf(registry: string, { mirrors, insecureHosts }: RegistrySettings): readonly Endpoint[] {
+  const isInsecure = (host: string): boolean =>
+    insecureHosts.includes(host) || /^(localhost|127(\.\d+){3})(:\d+)?$/.test(host);
+  if (registry === "docker.io")
+    return [
+      ...mirrors.map((url) => ({ url, isInsecure: isInsecure(new URL(url).host), isMirror: true })),
+      { url: HUB_URL, isInsecure: false, isMirror: false },
+    ];
+  const schemes = isInsecure(registry) ? ["https", "http"] : ["https"];
+  return schemes.map((scheme) => ({
+    url: `${scheme}://${registry}`,
+    isInsecure: isInsecure(registry),
+    isMirror: false,
+  }));
+}
+
+async function createSender(endpoint: Endpoint, settings: RegistrySettings, signal: AbortSignal): Promise<Send> {
+  const folder = join(CERTIFICATES_FOLDER, new URL(endpoint.url).host);
+  const names = await readdir(folder).catch(() => []);
+  const paths = [
+    ...SYSTEM_CA_FILES,
+    ...names.filter((name) => name.endsWith(".crt")).map((name) => join(folder, name)),
+  ];
+  const texts = await Promise.all(paths.map((path) => readFile(path, "utf8").catch(() => "")));
+  const ca = [...rootCertificates, ...texts.filter((text) => text !== "")];
+  return (url, method, headers) => {
+    const isDirect = settings.noProxy.some((suffix) => suffix === "*" || `.${url.hostname}`.endsWith(`.${suffix}`));
+    const proxy = settings.proxy === undefined || isDirect ? {} : { proxy: settings.proxy };
+    return fetch(url, { method, headers, signal, tls: { ca, rejectUnauthorized: !endpoint.isInsecure }, ...proxy });
+  };
+}
+
+async function requestDigest(
+  send: Send,
+  endpoint: Endpoint,
+  image: string,
+  login: RegistryLogin | undefined,
+): Promise<string> {
+  const path = repositoryPathOf(image);
+  const url = new URL(`/v2/${path}/manifests/${splitReference(image).tag}`, endpoint.url);
+  let response = await send(url, "HEAD", { accept: MANIFEST_TYPES });
+  if (response.status === 401) {
+    const challenge = response.headers.get("www-authenticate") ?? "";
+    const authorization = await authorize(send, endpoint, { challenge, path, login });
+    if (authorization !== undefined) response = await send(url, "HEAD", { accept: MANIFEST_TYPES, authorization });
+  }
+  if (response.status === 404) throw new Error("it has no such image");
+  if (response.status === 401 || response.status === 403)
+    throw new Error("access is denied; the image does not exist there, or needs davit registry login");
+  if (!response.ok) throw new Error(`it answered with status ${response.status}`);
+  const digest = response.headers.get("docker-content-digest") ?? "";
+  if (!DIGEST.test(digest)) throw new Error("its answer has no SHA-256 digest");
+  return digest;
+}
+
+/** Answers a challenge as in https://distribution.github.io/distribution/spec/auth/token/. Returns the header's value. */
+async function authorize(
+  send: Send,
+  { isInsecure }: Endpoint,
+  {
+    challenge,
+    path,
+    login,
+  }: { readonly challenge: string; readonly path: string; readonly login: RegistryLogin | undefined },
+): Promise<string | undefined> {
+  const basic = login && `Basic ${Buffer.from(`${login.username}:${login.password}`).toString("base64")}`;
+  if (!/^bearer /i.test(challenge)) return basic;
+  const parameter = (name: string): string => new RegExp(`\\b${name}="([^"]*)"`).exec(challenge)?.[1] ?? "";
+  const url = new URL(parameter("realm"));
+  if (url.protocol !== "https:" && !isInsecure) throw new Error(`its token server ${url.host} does not use HTTPS`);
+  url.searchParams.set("service", parameter("service"));
+  url.searchParams.set("scope", `repository:${path}:pull`);
+  const response = await send(url, "GET", basic === undefined ? {} : { authorization: basic });
+  if (!response.ok) return undefined;
+  const body = (await response.json()) as { readonly token?: string; readonly access_token?: string };
+  return `Bearer ${body.token ?? body.access_token}`;
+}
