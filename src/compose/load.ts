@@ -102,7 +102,8 @@ export function loadStack(input: LoadInput): LoadResult {
   const context = { reader, directory: input.directory, environment: project.variables.values };
   const secrets = new Secrets({ ...context, read: input.read }, merged, name);
   const stack = readStack(reader, input, project, merged, name, activeServices, secrets);
-  const builds = activeServices.flatMap(([key, map]) => readBuild(context, name, key, map) ?? []);
+  const buildContext = { ...context, declaredSecrets: get(merged, "secrets") };
+  const builds = activeServices.flatMap(([key, map]) => readBuild(buildContext, name, key, map) ?? []);
   return {
     ...toResult(reader, trail, merged, stack),
     ...(contextName === undefined ? {} : { contextName }),

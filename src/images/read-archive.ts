@@ -118,16 +118,24 @@ type ListedImage = { readonly config: unknown; readonly names: readonly unknown[
 
 async function readImages(files: UnpackedFiles): Promise<readonly ArchivedImage[]> {
   const dockerImages = await listFromDockerManifest(files);
-  const listedImages = dockerImages.length > 0 ? dockerImages : await listFromOciIndex(files);
+  const indexedImages = await listFromOciIndex(files);
+  const listedImages = dockerImages.length > 0 ? dockerImages : indexedImages;
   if (listedImages.length === 0)
     throw new DavitError("invalid_input", "it contains no image: no manifest.json or index.json lists one");
   const images: ArchivedImage[] = [];
-  for (const { config, names } of listedImages)
-    images.push({
-      ...(await readImageContent(files, String(config))),
-      names: names.filter((name) => typeof name === "string"),
-    });
+  for (const listed of listedImages) images.push(await readImage(files, listed));
+  // With the containerd image store, manifest.json lists only the platform of the machine that saved the archive.
+  for (const listed of indexedImages.filter(({ config }) => !listedImages.some((other) => other.config === config))) {
+    // The index may also list platforms whose layers were never pulled.
+    const image = await readImage(files, listed).catch(() => undefined);
+    if (image !== undefined) images.push(image);
+  }
   return images;
+}
+
+async function readImage(files: UnpackedFiles, { config, names }: ListedImage): Promise<ArchivedImage> {
+  const content = await readImageContent(files, String(config));
+  return { ...content, names: names.filter((name) => typeof name === "string") };
 }
 
 async function listFromDockerManifest(files: UnpackedFiles): Promise<readonly ListedImage[]> {

@@ -83,7 +83,12 @@ test("a token limited to one stack can push and remove only that stack's images,
   const shared = await push(version("a"));
   const bound = await clientOf("deployer", "shop");
   await write(version("b"));
-  expect((await run(["image", "push", "app.tar"], bound)).stderr).toContain("permission denied");
+  expect((await run(["image", "push", "app.tar"], bound)).stderr).toMatch(
+    /is for the stack shop, but this request names no stack\n.*add --stack shop/,
+  );
+  expect((await run(["image", "push", "app.tar", "--stack", "blog"], bound)).stderr).toContain(
+    "is for the stack shop, but this is blog",
+  );
   expect((await run(["image", "rm", "app:1"], bound)).stderr).toContain("permission denied");
   expect((await run(["image", "push", "app.tar", "--stack", "shop"], bound)).code).toBe(0);
   expect(await deployed("blog", "app:1")).toBe(shared.reference);
@@ -111,6 +116,8 @@ test("when a service version still needs an image, removing the image drops only
 test("pushing a multi-platform image uploads the variant for the nodes' platform, and pushing an image for another platform causes a warning", async () => {
   const { push, run, write } = await user();
   expect((await push(ociFiles("app:1", [BASE], ["s390x", "amd64", "arm64"]))).platform).toBe("linux/amd64");
+  const savedOnArm = { ...ociFiles("app:1", [BASE], ["arm64", "amd64"]), ...classicFiles("app:1", [BASE], "arm64") };
+  expect((await push(savedOnArm)).platform).toBe("linux/amd64");
   await write(classicFiles("app:1", [BASE], "arm64"));
   expect((await run(["image", "push", "app.tar"])).stderr).toContain("is for linux/arm64, unlike n1");
 });
@@ -140,6 +147,49 @@ test("a service with a build section but no image needs --build on its first dep
   expect((await run(["deploy", "--detach"])).stdout).toContain("nothing to change");
   expect(readFileSync(join(cwd, "calls"), "utf8")).toBe(
     `build --tag shop_web:latest --platform linux/amd64 ${cwd}\nsave -- shop_web:latest\n`,
+  );
+});
+
+/** Sets up a user whose fake docker command records its calls, and fails to build NAME if the file broken-NAME exists. */
+async function buildingUser(compose: string) {
+  const made = await user();
+  const script = '#!/bin/sh\necho "$@ $NPM_TOKEN" >> calls\n[ $1 != save ] || /bin/cat app.tar\n[ ! -e "broken-$3" ]';
+  writeFileSync(join(made.cwd, "docker"), script, { mode: 0o755 });
+  writeFileSync(join(made.cwd, "compose.yaml"), `name: shop\n${compose}`);
+  writeFileSync(join(made.cwd, "calls"), "");
+  await made.write(version("a"));
+  return { ...made, calls: () => readFileSync(join(made.cwd, "calls"), "utf8") };
+}
+
+test("if one build fails, no image name moves, so the next plain deployment changes nothing", async () => {
+  const { run, write, cwd } = await buildingUser("services: {web: {build: .}, worker: {build: .}}");
+  expect((await run(["deploy", "--build", "--detach"])).code).toBe(0);
+  await write(version("b"));
+  writeFileSync(join(cwd, "broken-shop_worker:latest"), "");
+  expect((await run(["deploy", "--build", "--detach"])).stderr).toContain("cannot build worker");
+  expect((await run(["deploy", "--dry-run"])).stdout).toContain("nothing to change");
+  expect((await run(["deploy", "--build", "--dry-run"])).stdout).toMatch(/~ service shop_web: .*\(new build\)/);
+});
+
+test("an invalid tag, a missing secret or a token for another stack is reported before any build", async () => {
+  const tagged = await buildingUser("services: {web: {build: .}, api: {build: {tags: [Team/API]}}}");
+  expect((await tagged.run(["deploy", "--build"])).stderr).toContain("cannot name an image 'Team/API'");
+  const secret = await buildingUser("services: {web: {build: {secrets: [npm]}}}\nsecrets: {npm: {file: npmrc}}");
+  expect((await secret.run(["deploy", "--build"])).stderr).toContain("npmrc does not exist");
+  const bound = await buildingUser("services: {web: {build: .}}");
+  const { stderr } = await bound.run(["deploy", "--build"], await bound.clientOf("deployer", "blog"));
+  expect(stderr).toContain("is for the stack blog, but this is shop");
+  expect(tagged.calls() + secret.calls() + bound.calls()).toBe("");
+});
+
+test("a build gets its secrets, its SSH keys and the service's platform", async () => {
+  const { run, cwd, calls } = await buildingUser(`services:
+  web: {platform: linux/arm64, build: {secrets: [npm, {source: rc, target: npmrc}], ssh: [default, git=key]}}
+secrets: {npm: {environment: NPM_TOKEN}, rc: {file: .env}}`);
+  writeFileSync(join(cwd, ".env"), "NPM_TOKEN=abc");
+  await run(["deploy", "--build", "--detach"]);
+  expect(calls()).toContain(
+    `--secret id=npm,env=NPM_TOKEN --secret id=npmrc,src=${cwd}/.env --ssh default --ssh git=${cwd}/key --platform linux/arm64 ${cwd} abc\n`,
   );
 });
 
@@ -185,7 +235,7 @@ test("a deploy without --build keeps using the digest of the last pushed image u
   const again = await run(["deploy", "--detach"]);
   expect(again.stdout).toContain("nothing to change");
   expect(again.stderr).toContain(`web: keeps the image that is deployed, ${TAG}@aaaaaaaaaaaa; use --build`);
-  expect((await run(["deploy", "--build", "--dry-run"])).stdout).toContain("nothing to change");
+  expect((await run(["deploy", "--build", "--dry-run"])).stdout).toContain(`${TAG}@aaaaaaaaaaaa → ${TAG} (new build)`);
   edit(BUILDS_WEB.replace("build: .", "build: ., environment: [A=1]"));
   await run(["deploy", "--detach"]);
   expect(await imageIn("shop")).toBe(pinned("a"));

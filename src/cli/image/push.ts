@@ -14,7 +14,7 @@ import { type Archive, type ArchivedImage, readArchive } from "../../images/read
 import type { Bytes } from "../../images/streams.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { formatBytes } from "../render/units.ts";
-import { type PushedImage, uploadImage } from "./upload.ts";
+import { nameImages, type PushedImage, type UploadedImage, uploadImage } from "./upload.ts";
 
 /** Default directory for temporary files. /tmp is often in memory, and so unsuitable for large files. */
 const DEFAULT_TEMP_DIR = "/var/tmp";
@@ -29,30 +29,38 @@ export async function pushImages(
   source: string,
   options: PushOptions,
 ): Promise<readonly PushedImage[]> {
+  return await nameImages(context, await uploadImages(context, source, options));
+}
+
+async function uploadImages(
+  context: CliContext,
+  source: string,
+  options: PushOptions,
+): Promise<readonly UploadedImage[]> {
   if (source === "-") {
-    if (context.pipeIn !== undefined) return await pushArchive(context, "standard input", context.pipeIn(), options);
+    if (context.pipeIn !== undefined) return await uploadArchive(context, "standard input", context.pipeIn(), options);
     throw new DavitError("invalid_input", "cannot read an image: standard input is a terminal", {
       hint: "pipe an archive in: docker save NAME | davit image push -",
     });
   }
-  if (!ARCHIVE_PATH_PATTERN.test(source)) return await pushLocalImage(context, source, options);
-  return await pushArchive(context, source, streamFile(resolve(context.cwd, source)), options);
+  if (!ARCHIVE_PATH_PATTERN.test(source)) return await uploadLocalImage(context, source, options);
+  return await uploadArchive(context, source, streamFile(resolve(context.cwd, source)), options);
 }
 
-export async function pushLocalImage(
+export async function uploadLocalImage(
   context: CliContext,
   image: string,
   options: PushOptions,
-): Promise<readonly PushedImage[]> {
+): Promise<readonly UploadedImage[]> {
   if (!isImageName(image))
     throw new DavitError("invalid_input", `'${image}' is not the name of an image`, {
       hint: `docker image ls lists the names. For a file, write ./${image}`,
     });
   if (IMAGE_ID_PATTERN.test(image) || image.includes("@"))
-    return await pushArchive(context, image, streamDockerSave(context, image), options);
+    return await uploadArchive(context, image, streamDockerSave(context, image), options);
   // Always pass a tag: without one, `docker save` exports all tags.
   const name = parseImageName(image);
-  return await pushArchive(context, image, streamDockerSave(context, name), { name, ...options });
+  return await uploadArchive(context, image, streamDockerSave(context, name), { name, ...options });
 }
 
 export function describePushedImage({ reference, sentBytes, sizeBytes }: PushedImage): string {
@@ -83,17 +91,17 @@ export async function nodePlatforms(context: CliContext): Promise<ReadonlyMap<st
   return Map.groupBy(nodes, ({ platform }) => `${platform.os}/${platform.arch}`);
 }
 
-async function pushArchive(
+async function uploadArchive(
   context: CliContext,
   sourceName: string,
   input: Bytes,
   options: PushOptions,
-): Promise<readonly PushedImage[]> {
+): Promise<readonly UploadedImage[]> {
   const explicitName = options.name === undefined ? undefined : parseImageName(options.name);
   const platforms = await clusterPlatforms(context);
   printInfo(context, `reading ${sourceName}`);
   await using archive = await readImageArchive(context, sourceName, input);
-  const pushedImages: PushedImage[] = [];
+  const uploadedImages: UploadedImage[] = [];
   for (const [name, image] of chooseImages(sourceName, archive.images, explicitName, platforms)) {
     const incompatibleNodes = [...platforms].flatMap(([platform, nodes]) => (platform === image.platform ? [] : nodes));
     if (incompatibleNodes.length > 0)
@@ -101,9 +109,9 @@ async function pushArchive(
         context,
         `warning: ${name} is for ${image.platform}, unlike ${incompatibleNodes.map((node) => node.name).join(", ")}. Build it with --platform, or keep its services off those nodes with a constraint on node.platform.arch`,
       );
-    pushedImages.push(await uploadImage(context, archive, image, { ...options, name }));
+    uploadedImages.push(await uploadImage(context, archive, image, { ...options, name }));
   }
-  return pushedImages;
+  return uploadedImages;
 }
 
 /**

@@ -22,13 +22,40 @@ const PROGRESS_INTERVAL_MS = { terminal: 200, log: 10_000 } as const;
 
 export type PushedImage = ImageView & { readonly sentBytes: number };
 type Target = { readonly name: string; readonly stack?: string };
+/** An image whose layers are on the coordinator. Its name does not refer to it yet. */
+export type UploadedImage = Target & { readonly config: string; readonly sentBytes: number };
+
+/** Makes the names refer to the uploaded images. Call it after all uploads, so that a failed upload moves no name. */
+export async function nameImages(
+  context: CliContext,
+  images: readonly UploadedImage[],
+): Promise<readonly PushedImage[]> {
+  const client = await context.client();
+  const pushedImages: PushedImage[] = [];
+  for (const { sentBytes, ...body } of images)
+    for (let failures = 0; ; failures++) {
+      try {
+        pushedImages.push({ ...(await client("POST /v1/images", { body })), sentBytes });
+        break;
+      } catch (error) {
+        const waitMs = RETRY_DELAYS_MS[failures];
+        if (!isTransient(error) || waitMs === undefined) throw error;
+        await delay(context, waitMs);
+      }
+    }
+  return pushedImages;
+}
+
+function isTransient(error: unknown): error is DavitError {
+  return error instanceof DavitError && TRANSIENT_ERROR_CODES.has(error.code);
+}
 
 export async function uploadImage(
   context: CliContext,
   archive: Archive,
   image: ImageContent,
   { name, ...scope }: Target,
-): Promise<PushedImage> {
+): Promise<UploadedImage> {
   const client = await context.client();
   const blobs = blobsOf(image);
   const progress = new UploadProgress(context, name, totalBytes(blobs));
@@ -44,13 +71,12 @@ export async function uploadImage(
       progress.remainingBytes = parts.reduce((sum, { sizeBytes, offset }) => sum + sizeBytes - offset, 0);
       if (progress.remainingBytes < minRemainingBytes) [failures, minRemainingBytes] = [0, progress.remainingBytes];
       for (const part of parts) await client.uploadBlob(part, progress.compress(archive.read(part, part.offset)));
-      const view = await client("POST /v1/images", { body: { name, config: image.config.digest, ...scope } });
       progress.clear();
-      return { ...view, sentBytes: progress.sentBytes };
+      return { name, config: image.config.digest, ...scope, sentBytes: progress.sentBytes };
     } catch (error) {
       progress.clear();
       const waitMs = RETRY_DELAYS_MS[failures];
-      if (!(error instanceof DavitError) || !TRANSIENT_ERROR_CODES.has(error.code) || waitMs === undefined) throw error;
+      if (!isTransient(error) || waitMs === undefined) throw error;
       if (!reportedErrors.has(error.message)) printInfo(context, `${name}: ${error.message}; waiting to continue`);
       reportedErrors.add(error.message);
       await delay(context, waitMs);

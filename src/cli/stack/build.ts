@@ -2,24 +2,29 @@
 // or pushes them to their registry. If an image cannot be built or sent, nothing is deployed.
 
 import { spawn } from "node:child_process";
+import { existsSync } from "node:fs";
 import { listIfSupported } from "../../client/client.ts";
 import type { BuildSpec } from "../../compose/spec/build.ts";
+import { parseImageName } from "../../core/commands/images.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { isClusterImage, normalizeImageName, shortDigest, splitDigest } from "../../core/model/image.ts";
+import { isClusterImage, isReferenceOf, normalizeImageName, shortDigest, splitDigest } from "../../core/model/image.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { deployedDigest, parsePushedDigest } from "./pushed-digests.ts";
 
 type BuildFlags = { readonly build: boolean; readonly dryRun: boolean };
 
-type BuildResult = {
-  /** The image reference to use in the services' specifications. */
-  readonly image: string;
+type BuildResults = {
+  /** The references to use in the services' specifications, by the names in the Compose file. */
+  readonly images: ReadonlyMap<string, string>;
   /**
    * The digests of the images pushed to registries, by normalized name. A digest is undefined if docker printed none.
    */
-  readonly digests?: ReadonlyMap<string, string | undefined>;
+  readonly pushedDigests: ReadonlyMap<string, string | undefined>;
 };
+
+/** Stands for the digest of an image that a dry run does not build, so that the plan shows a changed image. */
+const UNBUILT_DIGEST = `sha256:${"0".repeat(64)}`;
 
 /**
  * Disables BuildKit's default attestations. They contain the build time, so each build of the same sources would get a
@@ -44,16 +49,23 @@ export async function buildImages(
   );
   const isStored = (image: string): boolean => storedImages.some(({ name }) => name === normalizeImageName(image));
   const deployedServices = await client("GET /v1/services", { stack: stack.name });
-  const images = new Map<string, string>();
-  const pushedDigests = new Map<string, string | undefined>();
   for (const spec of builds) {
     const currentDigest = deployedDigest(deployedServices, `${stack.name}_${spec.service}`, spec.image);
-    const { image, digests } = flags.build
-      ? await build(context, stack.name, spec, { ...flags, isStored: isStored(spec.image) })
-      : useExistingImage(context, spec, isStored(spec.image), currentDigest);
-    images.set(spec.image, image);
-    for (const [name, digest] of digests ?? []) pushedDigests.set(name, digest);
+    if (flags.build) checkBuild(spec, isStored(spec.image));
+    else
+      reportExistingImage(
+        context,
+        spec,
+        isStored(spec.image) || runsStoredImage(deployedServices, spec),
+        currentDigest,
+      );
   }
+  const noBuilds: BuildResults = { images: new Map(), pushedDigests: new Map() };
+  const { images, pushedDigests } = !flags.build
+    ? noBuilds
+    : flags.dryRun
+      ? describeBuilds(context, builds)
+      : await buildAndSend(context, stack.name, builds);
   // Images stored in the cluster need no digest here, because the coordinator resolves their names.
   const registryImages = new Set(
     builds
@@ -88,12 +100,17 @@ function isRegistryImage(image: string): boolean {
   return image.includes("/") && !isClusterImage(image);
 }
 
-function useExistingImage(
+/** After a restore of the coordinator, a service may run an image that only the nodes have. */
+function runsStoredImage(services: readonly { readonly image: string }[], { image }: BuildSpec): boolean {
+  return services.some((service) => isReferenceOf(service.image, normalizeImageName(image)));
+}
+
+function reportExistingImage(
   context: CliContext,
   { service, image }: BuildSpec,
   isStored: boolean,
   currentDigest: string | undefined,
-): BuildResult {
+): void {
   if (isStored) printInfo(context, `${service}: uses the image that was sent last; use --build to build it again`);
   else if (isClusterImage(image))
     throw new DavitError("invalid_input", `cannot deploy ${service}: its image has not been built yet`, {
@@ -109,57 +126,101 @@ function useExistingImage(
       context,
       `warning: ${service}: nodes pull ${image} from its registry; use --build to build and push it first`,
     );
-  return { image };
 }
 
-async function build(
-  context: CliContext,
-  stack: string,
-  spec: BuildSpec,
-  { dryRun, isStored }: { readonly dryRun: boolean; readonly isStored: boolean },
-): Promise<BuildResult> {
-  const { service } = spec;
-  const hasRegistry = isRegistryImage(spec.image);
-  const image = hasRegistry ? spec.image : normalizeImageName(spec.image);
-  if (hasRegistry && isStored)
+/** Throws for a mistake that would otherwise show only after the builds. */
+function checkBuild(spec: BuildSpec, isStored: boolean): void {
+  const { service, image } = spec;
+  for (const name of [image, ...spec.tags]) parseImageName(name);
+  if (isRegistryImage(image) && isStored)
     throw new DavitError(
       "conflict",
       `cannot build ${service}: the cluster stores ${image}, and would use that instead of the registry's`,
-      {
-        hint: `run davit image rm ${image}, then try again`,
-      },
+      { hint: `run davit image rm ${image}, then try again` },
     );
-  if (dryRun) {
+  for (const secret of spec.secrets) {
+    if ("file" in secret ? existsSync(secret.file) : secret.value !== undefined) continue;
+    const problem = "file" in secret ? `${secret.file} does not exist` : `variable ${secret.variable} is not set`;
+    throw new DavitError("invalid_input", `cannot build ${service}: it needs the secret ${secret.id}, but ${problem}`);
+  }
+}
+
+/** The name that docker builds the image under. */
+function localNameOf({ image }: BuildSpec): string {
+  return isRegistryImage(image) ? image : normalizeImageName(image);
+}
+
+function describeBuilds(context: CliContext, builds: readonly BuildSpec[]): BuildResults {
+  for (const spec of builds) {
+    const action = isRegistryImage(spec.image) ? "push it" : "send it to the cluster";
     printInfo(
       context,
-      `${service}: would build ${image} from ${spec.context} and ${hasRegistry ? "push it" : "send it to the cluster"}; a changed image would replace tasks, which the plan does not show`,
+      `${spec.service}: would build ${localNameOf(spec)} from ${spec.context} and ${action}; the plan assumes that the image changes`,
     );
-    return { image };
   }
-  const {
-    clusterPlatforms,
-    describePushedImage: describePushed,
-    nodePlatforms,
-    pushLocalImage,
-  } = await import("../image/push.ts");
-  // Build for the nodes' platform if all nodes share it. On a laptop with another architecture, an image for docker's
-  // default platform would run on no node.
-  const [platform, ...otherPlatforms] = (await (hasRegistry ? nodePlatforms : clusterPlatforms)(context)).keys();
-  const platformOption = platform === undefined || otherPlatforms.length > 0 ? {} : { platform };
+  return {
+    images: new Map(builds.map((spec) => [spec.image, `${localNameOf(spec)}@${UNBUILT_DIGEST}`])),
+    pushedDigests: new Map(builds.flatMap(registryNames).map((name) => [normalizeImageName(name), UNBUILT_DIGEST])),
+  };
+}
+
+/** Replaces the placeholder digest of a dry run in the description of a step. */
+export function describeUnbuiltImages(description: string): string {
+  return description.replaceAll(/@(sha256:0{64}|0{12})/g, " (new build)");
+}
+
+/** Moves names only after every build and upload has succeeded, so that a failure leaves no mix of old and new images. */
+async function buildAndSend(context: CliContext, stack: string, builds: readonly BuildSpec[]): Promise<BuildResults> {
+  const { clusterPlatforms, describePushedImage, nodePlatforms, uploadLocalImage } = await import("../image/push.ts");
+  const { nameImages } = await import("../image/upload.ts");
+  const clusterBuilds = builds.filter(({ image }) => !isRegistryImage(image));
+  const platforms = [...(await (clusterBuilds.length > 0 ? clusterPlatforms : nodePlatforms)(context)).keys()];
+  const client = await context.client();
+  // An empty upload fails now if the token may not deploy this stack.
+  await listIfSupported(client("POST /v1/image-uploads", { body: { digests: [], stack } }));
+  for (const spec of builds) await build(context, spec, platforms);
+  const uploads = [];
+  for (const spec of clusterBuilds) uploads.push(...(await uploadLocalImage(context, localNameOf(spec), { stack })));
+  const pushedDigests = new Map<string, string | undefined>();
+  for (const spec of builds)
+    for (const name of registryNames(spec))
+      pushedDigests.set(normalizeImageName(name), await pushToRegistry(context, spec.service, name));
+  const pushedImages = await nameImages(context, uploads);
+  const images = new Map<string, string>();
+  for (const spec of clusterBuilds) {
+    const pushedImage = pushedImages.findLast(({ name }) => name === localNameOf(spec));
+    if (pushedImage === undefined) continue;
+    printInfo(context, `${spec.service}: ${describePushedImage(pushedImage)}`);
+    images.set(spec.image, pushedImage.reference);
+  }
+  return { images, pushedDigests };
+}
+
+async function build(context: CliContext, spec: BuildSpec, nodePlatforms: readonly string[]): Promise<void> {
+  const { service } = spec;
+  const image = localNameOf(spec);
+  // On a laptop with another architecture, an image for docker's default platform would run on no node.
+  const platform = spec.platform ?? (nodePlatforms.length === 1 ? nodePlatforms[0] : undefined);
+  if (platform === undefined && nodePlatforms.length > 1)
+    printInfo(
+      context,
+      `warning: ${service}: the nodes are ${nodePlatforms.join(" and ")}, but the image is built for one platform; choose it with the service's platform key`,
+    );
   printInfo(context, `${service}: building ${image}`);
-  await runDocker(
-    context,
-    "build",
-    service,
-    renderBuildArguments({ ...platformOption, ...spec, image }),
-    spec.dockerfileInline,
+  const argv = renderBuildArguments({ ...spec, image, ...(platform === undefined ? {} : { platform }) });
+  // A builder other than the default one may keep the result in its cache, and docker would send the older image.
+  const load = (context.env["BUILDX_BUILDER"] ?? "") === "" ? [] : ["--load"];
+  const env = { ...context.env, ...buildEnvironment(spec) };
+  await runDocker({ ...context, env }, "build", service, argv.toSpliced(1, 0, ...load), spec.dockerfileInline);
+}
+
+/** Secrets and SSH need BuildKit, which is off by default before Docker 23. A secret's variable may come from .env. */
+function buildEnvironment({ secrets, ssh }: BuildSpec): Readonly<Record<string, string>> {
+  if (secrets.length + ssh.length === 0) return {};
+  const variables = secrets.flatMap((secret) =>
+    "file" in secret ? [] : [[secret.variable, secret.value ?? ""] as const],
   );
-  const digests = new Map<string, string | undefined>();
-  for (const name of registryNames(spec))
-    digests.set(normalizeImageName(name), await pushToRegistry(context, service, name));
-  const [pushedImage] = hasRegistry ? [] : await pushLocalImage(context, image, { stack });
-  if (pushedImage !== undefined) printInfo(context, `${service}: ${describePushed(pushedImage)}`);
-  return { image: pushedImage?.reference ?? image, digests };
+  return { ...Object.fromEntries(variables), DOCKER_BUILDKIT: "1" };
 }
 
 /** Pushes an image and returns its digest. Other programs installed as `docker` may print no digest. */
@@ -188,6 +249,11 @@ export function renderBuildArguments(spec: BuildSpec): readonly string[] {
     ...Object.entries(labels).flatMap(([name, value]) => ["--label", `${name}=${value}`]),
     ...extraHosts.flatMap((host) => ["--add-host", host]),
     ...cacheFrom.flatMap((name) => ["--cache-from", name]),
+    ...spec.secrets.flatMap((secret) => [
+      "--secret",
+      `id=${secret.id},${"file" in secret ? `src=${secret.file}` : `env=${secret.variable}`}`,
+    ]),
+    ...spec.ssh.flatMap((agent) => ["--ssh", agent]),
     ...flag("target", spec.target),
     ...flag("network", spec.network),
     ...flag("platform", spec.platform),

@@ -227,8 +227,12 @@ export const SERVICE_KEYS: KeyTable = {
   ...rowsUnder(
     `${SERVICE}.build`,
     unsupportedBuildOption,
-    "cache_to entitlements isolation privileged provenance sbom secrets ssh ulimits",
+    "cache_to entitlements isolation privileged provenance sbom ulimits",
   ),
+  ...rowsUnder(`${SERVICE}.build`, davit, "secrets"),
+  ...rowsUnder(`${SERVICE}.build`, mergedByName, "ssh"),
+  ...rowsUnder(`${SERVICE}.build.secrets`, davit, "source target"),
+  ...rowsUnder(`${SERVICE}.build.secrets`, keyRow("refused", "set it in the Dockerfile's RUN --mount"), "uid gid mode"),
   ...rowsUnder(`${SERVICE}.configs`, davit, "source target uid gid mode"),
   ...rowsUnder(`${SERVICE}.depends_on.*`, davit, "condition restart required"),
   ...rowsUnder(`${SERVICE}.devices`, engine, "source target permissions"),

@@ -7,6 +7,11 @@ import { absolutePath, isRemote } from "../tree/paths.ts";
 import type { Environment } from "../tree/interpolate.ts";
 import type { Reader } from "./reader.ts";
 
+/** A secret for `RUN --mount=type=secret`. It is checked only when the image is built, so `value` may be missing. */
+type BuildSecret =
+  | { readonly id: string; readonly file: string }
+  | { readonly id: string; readonly variable: string; readonly value: string | undefined };
+
 /** One image to build and push. */
 export type BuildSpec = {
   /** The name of the service in the Compose file. */
@@ -23,6 +28,9 @@ export type BuildSpec = {
   readonly cacheFrom: readonly string[];
   /** Additional names for the image. */
   readonly tags: readonly string[];
+  readonly secrets: readonly BuildSecret[];
+  /** The values for `docker build --ssh`: "default", or "ID=PATH". */
+  readonly ssh: readonly string[];
   readonly target?: string;
   readonly network?: string;
   readonly platform?: string;
@@ -37,6 +45,8 @@ export type BuildContext = {
   readonly reader: Reader;
   readonly directory: string;
   readonly environment: Environment;
+  /** The top-level `secrets`. */
+  readonly declaredSecrets: ComposeNode | undefined;
 };
 
 /** Returns undefined if the service has no `build` key or its value is invalid. */
@@ -48,6 +58,7 @@ export function readBuild(context: BuildContext, stack: string, name: string, se
   const image = reader.text(get(service, "image"), `services.${name}.image`) ?? builtImageName(`${stack}_${name}`);
   const map = node.kind === "scalar" ? expandShortSyntax(node) : reader.section(node, path, PATTERN);
   if (map === undefined) return undefined;
+  const platform = reader.text(get(service, "platform"), `services.${name}.platform`) ?? "";
   return {
     service: name,
     image,
@@ -61,8 +72,31 @@ export function readBuild(context: BuildContext, stack: string, name: string, se
     tags: reader.texts(get(map, "tags"), `${path}.tags`),
     noCache: reader.bool(get(map, "no_cache"), `${path}.no_cache`) ?? false,
     pull: reader.bool(get(map, "pull"), `${path}.pull`) ?? false,
+    secrets: reader
+      .list(get(map, "secrets"), `${path}.secrets`)
+      .flatMap((item, index) => readSecret(context, item, `${path}.secrets[${index}]`) ?? []),
+    ssh: [...reader.pairs(get(map, "ssh"), `${path}.ssh`)].map(([id, key]) =>
+      key === null || key === "" ? id : `${id}=${absolutePath(key, context.directory, context.environment["HOME"])}`,
+    ),
+    ...(platform === "" ? {} : { platform }),
     ...readOptionalFields(reader, map, path),
   };
+}
+
+function readSecret(context: BuildContext, item: ComposeNode, path: string): BuildSecret | undefined {
+  const { reader, directory, environment, declaredSecrets } = context;
+  const map = item.kind === "map" ? reader.section(item, path, `${PATTERN}.secrets`) : undefined;
+  const source = reader.text(map === undefined ? item : get(map, "source"), path);
+  if (source === undefined) return reader.problem(item.at, path, "needs source, the name of a secret");
+  const declared = declaredSecrets?.kind === "map" ? get(declaredSecrets, source) : undefined;
+  if (declared?.kind !== "map")
+    return reader.problem(item.at, path, `secret '${source}' is not declared under secrets: at the top level`);
+  const id = reader.text(get(map, "target"), `${path}.target`) ?? source;
+  const file = reader.text(get(declared, "file"), `secrets.${source}.file`);
+  if (file !== undefined) return { id, file: absolutePath(file, directory, environment["HOME"]) };
+  const variable = reader.text(get(declared, "environment"), `secrets.${source}.environment`);
+  if (variable !== undefined) return { id, variable, value: environment[variable] };
+  return reader.problem(item.at, path, `a build can use secret '${source}' only if it has file or environment`);
 }
 
 function expandShortSyntax(node: ComposeNode): MapNode {
