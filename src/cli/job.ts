@@ -13,7 +13,7 @@ import { truncate, renderTable } from "./render/table.ts";
 import { formatAge, formatDuration } from "./render/units.ts";
 import { LOG_ALIASES, LOG_FLAGS, type LogFlags, printLogs } from "./service/logs.ts";
 import { printEmptyList, STACK_FLAG } from "./stack-filter.ts";
-import { WAIT_FLAGS, waitUnlessDetached } from "./wait.ts";
+import { DEFAULT_TIMEOUT_MS, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "./wait.ts";
 
 type LsFlags = { readonly stack?: string; readonly graph: boolean; readonly json: boolean };
 
