@@ -35,6 +35,6 @@ test("ps does not call a task healthy whose node is silent while failover is sus
   backend.model.failoverSuspended = true;
   const cli = new Harness({ client, nowMs: backend.nowMs() });
   expect(await cli.run("ps")).toBe(0);
-  expect(cli.stdout).toMatch(/ running\? .* n1 is silent, and failover is suspended$/m);
+  expect(cli.stdout).toMatch(/ unknown \(was running\) .* n1 is silent, and failover is suspended$/m);
   expect(cli.stdout).not.toContain("healthy");
 });

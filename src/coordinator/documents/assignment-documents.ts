@@ -101,5 +101,8 @@ export function configOf(state: State, taskIds: Iterable<string>, config: string
 
 /** Returns the images that stored service versions name. A rollback may need any of them. */
 export function keptImages({ serviceVersion }: State): readonly string[] {
-  return [...new Set([...serviceVersion.values()].map(({ spec }) => spec.template.container.image))];
+  const images = [...serviceVersion.values()].map(({ spec: { template }, imageDigest }) =>
+    imageDigest === undefined ? template.container.image : `${template.container.image}@${imageDigest}`,
+  );
+  return [...new Set(images)];
 }
