@@ -10,12 +10,12 @@ import {
   mkdirSync,
   readdirSync,
   readFileSync,
-  renameSync,
   rmSync,
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, printResult } from "../context.ts";
+import { renameDurably } from "./durable-rename.ts";
 import { PACKAGED_BINARY } from "./unit.ts";
 
 const DEFAULT_PATH = "/usr/local/bin/davit";
@@ -58,7 +58,7 @@ function copyBinary(context: CliContext, from: string, to: string): void {
   }
   copyFileSync(from, `${to}.new`);
   chmodSync(`${to}.new`, 0o755);
-  renameSync(`${to}.new`, to);
+  renameDurably(`${to}.new`, to);
   printResult(context, `installed ${to}`);
 }
 

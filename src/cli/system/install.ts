@@ -10,7 +10,7 @@ import { describeRecoveryKey } from "../../core/model/state-backup.ts";
 import { connectTo } from "../connect.ts";
 import { type CliContext, printResult } from "../context.ts";
 import { installBinary, removeInstalledBinaries } from "./install-binary.ts";
-import { systemctl, readFileOrEmpty, UNIT_PATH, waitUntilReady, writeFileIfChanged } from "./service.ts";
+import { enableService, systemctl, readFileOrEmpty, UNIT_PATH, waitUntilReady, writeFileIfChanged } from "./service.ts";
 import {
   DATA_DIR,
   OPTIONS_FILE,
@@ -96,9 +96,7 @@ async function installUnit(this: CliContext, installFlags: InstallFlags): Promis
   else if (previousUnit !== "") rmSync(UNIT_PATH);
   const socket = `${dataDir}/davit.sock`;
   try {
-    systemctl("daemon-reload");
-    // Re-enable, because the symlink that starts the service at boot may point to the previous unit.
-    systemctl("reenable", UNIT_NAME);
+    enableService();
     systemctl("restart", UNIT_NAME);
     await waitUntilReady(this, dataDir);
   } catch (error) {
@@ -120,8 +118,7 @@ async function installUnit(this: CliContext, installFlags: InstallFlags): Promis
  */
 function restorePreviousUnit(context: CliContext, unit: string): void {
   writeFileIfChanged(context, UNIT_PATH, unit);
-  systemctl("daemon-reload");
-  systemctl("reenable", UNIT_NAME);
+  enableService();
   systemctl("restart", UNIT_NAME);
   printResult(context, "the previous coordinator is running again");
 }

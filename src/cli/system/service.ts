@@ -2,21 +2,25 @@
 // and writes its files, starts it and checks its state.
 
 import { execFileSync } from "node:child_process";
-import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { connectTo } from "../connect.ts";
 import { type CliContext, printResult } from "../context.ts";
 import { poll } from "../poll.ts";
+import { renameDurably, syncPath } from "./durable-rename.ts";
 import { DATA_DIR, OPTIONS_FILE, readOptions, UNIT_NAME, type UpFlags } from "./unit.ts";
 
 export const UNIT_PATH = `/etc/systemd/system/${UNIT_NAME}`;
+const ENABLED_UNITS_DIR = "/etc/systemd/system/multi-user.target.wants";
 const PACKAGED_UNIT_PATH = `/usr/lib/systemd/system/${UNIT_NAME}`;
 /**
  * How long to wait for the coordinator after it starts. Even with a large database, it responds within about two
  * seconds.
  */
 const READY_TIMEOUT_MS = 15_000;
+/** How long to wait instead if the coordinator's process has not exited, so that the host is only slow or busy. */
+const SLOW_START_TIMEOUT_MS = 120_000;
 
 export type InstalledService = { readonly dataDir: string; readonly flags: UpFlags };
 
@@ -34,13 +38,15 @@ export function findService(): InstalledService | undefined {
 
 /** Returns true if the service is running, or if systemd keeps trying to start it. */
 export function isServiceActive(): boolean {
+  return !["inactive", "failed", undefined].includes(readProperty("ActiveState"));
+}
+
+/** Returns a property of the service, or undefined if systemd does not answer. */
+function readProperty(name: string): string | undefined {
   try {
-    const state = execFileSync("systemctl", ["show", "--property=ActiveState", "--value", UNIT_NAME], {
-      encoding: "utf8",
-    });
-    return state.trim() !== "inactive" && state.trim() !== "failed";
+    return execFileSync("systemctl", ["show", `--property=${name}`, "--value", UNIT_NAME], { encoding: "utf8" }).trim();
   } catch {
-    return false;
+    return undefined;
   }
 }
 
@@ -52,6 +58,13 @@ export function startService(): void {
     systemctl("reset-failed", UNIT_NAME);
     systemctl("start", UNIT_NAME);
   }
+}
+
+/** Makes the service start at boot. It re-enables it, because the symlink for that may point to a previous unit. */
+export function enableService(): void {
+  systemctl("daemon-reload");
+  systemctl("reenable", UNIT_NAME);
+  syncPath(ENABLED_UNITS_DIR);
 }
 
 export function systemctl(...args: string[]): void {
@@ -67,14 +80,18 @@ export function systemctl(...args: string[]): void {
 
 export async function waitUntilReady(context: CliContext, dataDir: string): Promise<void> {
   const client = await connectTo({ kind: "socket", path: `${dataDir}/davit.sock` }, context.env);
+  const read = (): Promise<{ readonly error: unknown } | undefined> =>
+    client("GET /v1/health").then(
+      () => undefined,
+      (error: unknown) => ({ error }),
+    );
+  const pid = readProperty("MainPID");
+  const isSameProcess = (): boolean => Number(pid) > 0 && readProperty("MainPID") === pid;
+  const startMs = context.nowMs();
   const failure = await poll(context, {
-    read: () =>
-      client("GET /v1/health").then(
-        () => undefined,
-        (error: unknown) => ({ error }),
-      ),
-    isDone: (result) => result === undefined,
-    timeoutMs: READY_TIMEOUT_MS,
+    read,
+    isDone: (result) => result === undefined || (context.nowMs() - startMs >= READY_TIMEOUT_MS && !isSameProcess()),
+    timeoutMs: SLOW_START_TIMEOUT_MS,
   });
   if (failure !== undefined)
     throw new DavitError("timeout", `the coordinator was started, but does not answer: ${reasonOf(failure.error)}`, {
@@ -92,6 +109,6 @@ export function writeFileIfChanged(context: CliContext, path: string, text: stri
   if (readFileOrEmpty(path) === text) return printResult(context, `${path} is up to date`);
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(`${path}.new`, text, { mode: 0o644 });
-  renameSync(`${path}.new`, path);
+  renameDurably(`${path}.new`, path);
   printResult(context, `wrote ${path}`);
 }

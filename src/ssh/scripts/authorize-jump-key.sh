@@ -13,3 +13,4 @@ fi
 # The last line may lack its line break.
 [ -z "$(tail -c 1 "$file")" ] || echo >>"$file"
 printf '%s\n' "$2" >>"$file"
+sync "$file" ~/.ssh

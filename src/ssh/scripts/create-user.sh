@@ -15,5 +15,7 @@ mkdir -p "$dir"
 case $dir in "$USER_HOME"/*) chmod 0755 "$USER_HOME" "$dir" ;; esac
 printf %s "$1" >"$2.part"
 chmod 0644 "$2.part"
+sync "$2.part"
 mv -f "$2.part" "$2"
+sync "$dir"
 if command -v restorecon >/dev/null; then restorecon -R "$dir"; fi

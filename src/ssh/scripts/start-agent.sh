@@ -4,6 +4,7 @@
 # Variables: AGENT_BINARY, UNIT.
 
 systemctl daemon-reload && systemctl enable --quiet --no-reload "$UNIT" davit-remove.socket || exit 1
+sync /etc/systemd/system/multi-user.target.wants /etc/systemd/system/sockets.target.wants
 systemctl "$1" davit-remove.socket
 if systemctl "$1" "$UNIT"; then
   rm -f "$AGENT_BINARY.previous"

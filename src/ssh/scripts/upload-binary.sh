@@ -21,5 +21,6 @@ fi
 sync "$new"
 if [ -e "$1" ]; then ln -f "$1" "$1.previous"; fi
 mv -f "$new" "$1"
+sync "$(dirname "$1")"
 if command -v restorecon >/dev/null; then restorecon "$1"; fi
 trap - EXIT

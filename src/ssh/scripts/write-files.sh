@@ -14,6 +14,7 @@ while read -r path mode text; do
   chmod "$mode" "$path.part"
   sync "$path.part"
   mv -f "$path.part" "$path"
+  sync "${path%/*}"
   echo "changed $path"
 done
 

@@ -1,0 +1,21 @@
+// Puts a file in place so that it survives a power cut. Without a sync, the file can have its name and its size after
+// the next boot, but contain only zeros.
+
+import { closeSync, fsyncSync, openSync, renameSync } from "node:fs";
+import { dirname } from "node:path";
+
+export function renameDurably(from: string, to: string): void {
+  syncPath(from);
+  renameSync(from, to);
+  syncPath(dirname(to));
+}
+
+/** Writes a file's content, or a directory's entries, to the disk. */
+export function syncPath(path: string): void {
+  const descriptor = openSync(path, "r");
+  try {
+    fsyncSync(descriptor);
+  } finally {
+    closeSync(descriptor);
+  }
+}
