@@ -1,6 +1,6 @@
 // Runs the suites and adds up what they counted. The last line is the sum alone: "N passed, N failed, N skipped".
 // A tool counts as one check. A suite that ran nothing, or that ended without a report, is a failure; a missing lab too.
-// Usage: node scripts/test.mjs check|all|long [file…]   (files: only these of the tests, no tools)
+// Usage: node scripts/test.mjs check|all|long|kernel [file…]   (files: only these of the tests, no tools)
 
 import { spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -31,6 +31,7 @@ const SUITES = [
   { name: "lab", config: "vitest.lab.config.ts", folder: "test/lab", runsWith: ["all"] },
   { name: "simulation", config: "vitest.sim.config.ts", folder: "test/sim/long", runsWith: ["long"] },
   { name: "long lab", config: "vitest.long-lab.config.ts", folder: "test/lab/long", runsWith: ["long"] },
+  { name: "kernel", config: "vitest.kernel.config.ts", folder: "test/lab/kernel", runsWith: ["kernel"] },
 ];
 
 let running;
@@ -110,11 +111,11 @@ function suiteOf(file) {
 
 async function main() {
   const [what = "all", ...files] = process.argv.slice(2);
-  if (!["check", "all", "long"].includes(what)) {
-    process.stderr.write("usage: node scripts/test.mjs check|all|long [file…]\n");
+  if (!["check", "all", "long", "kernel"].includes(what)) {
+    process.stderr.write("usage: node scripts/test.mjs check|all|long|kernel [file…]\n");
     return 2;
   }
-  const steps = files.length === 0 && what !== "long" ? TOOLS.map((tool) => () => runTool(tool)) : [];
+  const steps = files.length === 0 && ["check", "all"].includes(what) ? TOOLS.map((tool) => () => runTool(tool)) : [];
   for (const suite of SUITES) {
     const own = files.filter((file) => suiteOf(file) === suite);
     const isWanted = files.length === 0 ? suite.runsWith.includes(what) : own.length > 0;

@@ -8,9 +8,13 @@ import { mustRun } from "./run-command.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
 
-export async function setup(): Promise<() => Promise<void>> {
-  const build = [process.execPath, join(ROOT, "scripts", "build.ts"), "--target", "linux-x64"] as const;
+export async function buildBinary(target: "linux-x64" | "linux-arm64"): Promise<void> {
+  const build = [process.execPath, join(ROOT, "scripts", "build.ts"), "--target", target] as const;
   await mustRun(build, { cwd: ROOT, timeoutMs: 300_000 });
+}
+
+export async function setup(): Promise<() => Promise<void>> {
+  await buildBinary("linux-x64");
   const labs = Array.from({ length: TEST_LABS }, (_, at) => testLab(at + 1));
   for (const lab of labs) {
     await cleanLab(lab);

@@ -5,7 +5,7 @@ import { spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { copyFile, mkdir, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { mustRun, runCommand, type CommandResult } from "./run-command.ts";
+import { mustRun, runCommand, type CommandOptions, type CommandResult } from "./run-command.ts";
 
 const SCRIPT = join(import.meta.dirname, "lab");
 
@@ -74,11 +74,16 @@ export const BENCH_PLACE: LabPlace = {
 export const TEST_LABS = 2;
 
 /** Returns the lab of a test worker (1 to TEST_LABS). The default is the current worker. */
-export function testLab(worker = Number(process.env["VITEST_POOL_ID"] ?? 1)): Lab {
+export function testLab(worker?: number): Lab {
+  return new Lab(testPlace(worker));
+}
+
+/** Like `testLab`, but returns only the lab's location. */
+export function testPlace(worker = Number(process.env["VITEST_POOL_ID"] ?? 1)): LabPlace {
   const first = placeFrom(process.env, TEST_PLACE);
-  if (worker === 1) return new Lab(first);
+  if (worker === 1) return first;
   const subnet = first.subnet.replace(/(\d+)\.0\/24$/, (_, third: string) => `${Number(third) + worker - 1}.0/24`);
-  return new Lab({ directory: `${first.directory}-${worker}`, bridge: `${first.bridge}w${worker}`, subnet });
+  return { directory: `${first.directory}-${worker}`, bridge: `${first.bridge}w${worker}`, subnet };
 }
 
 /** Controls one lab. A failed call throws with the script's output. */
@@ -105,7 +110,12 @@ export class Lab {
 
   /** Runs any command of the `lab` script. */
   run(...argv: readonly string[]): Promise<string> {
-    return mustRun([SCRIPT, ...argv], { env: this.#env });
+    return this.runWith({}, ...argv);
+  }
+
+  /** Like `run`, with another time limit or more variables. */
+  runWith(options: CommandOptions, ...argv: readonly string[]): Promise<string> {
+    return mustRun([SCRIPT, ...argv], { ...options, env: { ...this.#env, ...options.env } });
   }
 
   /** Creates the SSH key, the certificates and the root file systems of both Debian releases, unless they exist. */

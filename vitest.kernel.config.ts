@@ -1,0 +1,14 @@
+import { defineConfig } from "vitest/config";
+import lab from "./vitest.lab.config.ts";
+
+// Virtual machines with Debian's own kernel, in software emulation. Each test builds on the previous one.
+export default defineConfig({
+  ...lab,
+  test: {
+    ...lab.test,
+    include: ["test/lab/kernel/*.test.ts"],
+    globalSetup: ["test/lab/kernel/global-setup.ts"],
+    testTimeout: 3_600_000,
+    hookTimeout: 3_600_000,
+  },
+});
