@@ -7,6 +7,7 @@ import { type DataHistory, includesGeneration, nextLineage } from "../../core/mo
 import { DavitError } from "../../core/model/errors.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import { stagingName } from "../../core/model/staging-volume.ts";
+import type { VolumeReplica } from "../../core/model/volume-replica.ts";
 import type { VolumeTransfer } from "../../core/model/volume-transfer.ts";
 import type { State } from "../../core/model/world.ts";
 import type { ActivateRequest, StagedContent } from "../../core/protocol/volume-store-calls.ts";
@@ -54,6 +55,27 @@ export async function activateTransfer(
     if (keptAs !== undefined) keptNames.set(volume.id, keptAs);
   }
   return keptNames;
+}
+
+/**
+ * Returns the volumes whose data on the replica's node is not an earlier replica of these sources, so that the
+ * activation will keep it. The new replica must not have hard links to it: after a promotion, tasks would change both.
+ */
+export async function namesOfDataToKeep(
+  store: Pick<VolumeStoreClient, "list">,
+  { atMs }: VolumeReplica,
+  to: Node,
+  sources: readonly DataHistory[],
+): Promise<readonly string[]> {
+  const inventory = await store.list(to);
+  return sources.flatMap(({ volume, dataId }) => {
+    const stored = inventory?.get(volume);
+    if (stored === undefined) return [];
+    const { history } = stored;
+    const isEarlierReplica =
+      history === undefined ? atMs !== undefined : history.role === "replica" && history.dataId === dataId;
+    return isEarlierReplica ? [] : [volume];
+  });
 }
 
 /** Activates the staged replica of a volume. The inventory controller records any data that the node sets aside. */

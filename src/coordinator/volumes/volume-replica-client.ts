@@ -15,9 +15,10 @@ const MAX_PAUSE_MS = 10_000;
 export type VolumeReplicaClient = {
   /**
    * Copies the changes since the last sync into the staging volume, or everything the first time. Returns false if
-   * nothing had changed. `isPaused` means that the volume cannot change during the sync.
+   * nothing had changed. `isPaused` means that the volume cannot change during the sync. With `isSeparate`, the
+   * staging volume shares no files with the data that the target node has under the volume's name.
    */
-  readonly sync: (from: Node, to: Node, volume: Volume, isPaused: boolean) => Promise<boolean>;
+  readonly sync: (from: Node, to: Node, volume: Volume, isPaused: boolean, isSeparate?: boolean) => Promise<boolean>;
   /** Pauses the containers that use the volumes, for at most MAX_PAUSE_MS. */
   readonly pause: (from: Node, volumes: readonly Volume[]) => Promise<void>;
   /** Resumes the containers. Rejects if one of them was already running again. */
@@ -43,9 +44,10 @@ export function createVolumeReplicaClient(input: VolumeClientInput): VolumeRepli
   const pausesByNode = new Map<string, Pause>();
   const namesOf = (volumes: readonly Volume[]): readonly string[] => volumes.map(({ name }) => name);
   return {
-    sync: async (from, to, volume, isPaused) => {
+    sync: async (from, to, volume, isPaused, isSeparate = false) => {
       if (![from, to].every(hasOperations)) return await legacy.sync(from, to, volume, isPaused);
-      const { hasChanged, digest } = await runPass(input, copyOf(from, to, volume), isPaused);
+      const copy = { ...copyOf(from, to, volume), isReplica: !isSeparate };
+      const { hasChanged, digest } = await runPass(input, copy, isPaused);
       digests.set(volume.id, digest);
       return hasChanged;
     },

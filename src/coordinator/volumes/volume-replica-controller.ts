@@ -22,7 +22,7 @@ import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../core/protocol/agent
 import { lostReplicaVolumes } from "../../core/volume-history/review-inventories.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
-import { activateReplica, sourceHistory } from "./activation.ts";
+import { activateReplica, namesOfDataToKeep, sourceHistory } from "./activation.ts";
 import type { VolumeReplicaClient } from "./volume-replica-client.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";
 
@@ -136,7 +136,8 @@ export class VolumeReplicaController extends Controller {
   async #stage(replica: VolumeReplica, from: Node, to: Node, volumes: readonly Volume[]): Promise<void> {
     const { queue } = this.context;
     const before = await this.#sourceHistories(from, to, volumes);
-    const atMs = await this.#sync(from, to, volumes);
+    const separateNames = before === undefined ? [] : await namesOfDataToKeep(this.#input.store, replica, to, before);
+    const atMs = await this.#sync(from, to, volumes, separateNames);
     const histories = await this.#sourceHistories(from, to, volumes);
     if (histories?.some(({ dataId }, index) => dataId !== before?.[index]?.dataId) === true)
       throw new Error("its data was replaced during the sync");
@@ -182,20 +183,22 @@ export class VolumeReplicaController extends Controller {
   }
 
   /** Syncs the volumes to the replica's node, and returns the time of the snapshot. */
-  async #sync(from: Node, to: Node, volumes: readonly Volume[]): Promise<number> {
+  async #sync(from: Node, to: Node, volumes: readonly Volume[], separateNames: readonly string[]): Promise<number> {
     const { clock } = this.context;
     const { hosts } = this.#input;
+    const sync = (volume: Volume, isPaused: boolean): Promise<boolean> =>
+      hosts.sync(from, to, volume, isPaused, separateNames.includes(volume.name));
     for (let pass = 1; pass <= MAX_PASSES; pass++) {
       const [startedMs, atMs] = [clock.bootMs(), clock.nowMs()];
       let hasChanged = false;
-      for (const volume of volumes) hasChanged = (await hosts.sync(from, to, volume, false)) || hasChanged;
+      for (const volume of volumes) hasChanged = (await sync(volume, false)) || hasChanged;
       if (!hasChanged) return atMs;
       if (pass > 1 && clock.bootMs() - startedMs < SHORT_PASS_MS) break;
     }
     const atMs = clock.nowMs();
     try {
       await hosts.pause(from, volumes);
-      for (const volume of volumes) await hosts.sync(from, to, volume, true);
+      for (const volume of volumes) await sync(volume, true);
     } finally {
       await hosts.resume(from, volumes);
     }

@@ -280,3 +280,12 @@ describe("an import", () => {
     await expect(volumes.receive(to.node, VOLUME, cutOff, true)).rejects.toThrow(/cut off.*the volume is empty/);
   });
 });
+
+test("a separate replica shares no files with the data that its node already has", async () => {
+  await sync();
+  activateReplica();
+  expect(await replicas.sync(from.node, to.node, VOLUME, false, true)).toBe(true);
+  await replicas.verify(from.node, to.node, VOLUME);
+  expect(contentsOf(to, COPYING)).toBe(contentsOf(from, DATA));
+  expect(to.sh(`find ${COPYING} -type f -links +1`).trim()).toBe("");
+});

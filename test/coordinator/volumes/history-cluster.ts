@@ -29,6 +29,8 @@ export class HistoryCluster {
   readonly shop = new Shop();
   readonly clock = new FakeClock(1_000_000, this.shop.world.nowMs);
   readonly context = controllerContext(this.clock, this.shop.world);
+  /** Whether each sync of the replica began with hard links to the data on its target. */
+  readonly syncs: ("linked" | "separate")[] = [];
   readonly #disks = new Map<string, VolumeNode>();
   readonly #newId = idSourceFrom("history");
   #controllers: readonly Controller[] = [];
@@ -142,7 +144,11 @@ export class HistoryCluster {
       new VolumeReplicaController(this.context, {
         store,
         hosts: {
-          sync: (from, to, volume) => stage("copying", from, to, volume).then(() => false),
+          sync: async (from, to, volume, _isPaused, isSeparate) => {
+            this.syncs.push(isSeparate === true ? "separate" : "linked");
+            await stage("copying", from, to, volume);
+            return false;
+          },
           pause: done,
           resume: done,
           verify: done,

@@ -139,6 +139,8 @@ test("after an import, the second copy of the previous data is kept and listed",
   await cluster.run(importVolume({ ref: "data", worldOf: cluster.worldOf }));
   await cluster.wait(RENEWAL_TURN_MS);
   for (const node of ["n1", "n2"]) expect(cluster.disk(node).allWrites.toSorted()).toEqual(["a", "imported"]);
+  // Hard links to the kept copy would let a task change it after a promotion.
+  expect(cluster.syncs.filter((kind) => kind === "separate")).toHaveLength(1);
   expect([...cluster.shop.world.state.volume.values()].filter(({ replacedIn }) => replacedIn === "data")).toHaveLength(
     2,
   );
