@@ -37,6 +37,11 @@ const EXPORT_TIMEOUT_MS = 60_000;
  * may have to install restic first.
  */
 const SNAPSHOTS_TIMEOUT_MS = 120_000;
+const ROUTES_THAT_LIST_SNAPSHOTS: ReadonlySet<string> = new Set([
+  "GET /v1/volumes/{ref}/snapshots",
+  "POST /v1/volumes/{ref}/snapshots/search",
+  "POST /v1/volumes/{ref}/restore",
+]);
 
 type Query = Readonly<Record<string, string | number | boolean | undefined>>;
 
@@ -47,7 +52,7 @@ export function createClient(target: ClientTarget, options: ClientOptions = {}):
     const { body, ...rest } = input as Readonly<Record<string, unknown>> & Query;
     const [method = "", pattern = ""] = route.split(" ");
     const headers = ifMatch === undefined ? {} : { "if-match": `"${ifMatch}"` };
-    const timeout = route === "GET /v1/volumes/{ref}/snapshots" ? { timeoutMs: SNAPSHOTS_TIMEOUT_MS } : {};
+    const timeout = ROUTES_THAT_LIST_SNAPSHOTS.has(route) ? { timeoutMs: SNAPSHOTS_TIMEOUT_MS } : {};
     const request = { method: method as ApiRequest["method"], path: pathOf(pattern, rest), headers, ...timeout };
     return transport.json(body === undefined ? request : { ...request, body }) as Promise<ResponseOf<typeof route>>;
   };
