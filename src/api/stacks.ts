@@ -49,37 +49,7 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
         index: currentIndexOf(name) ?? 0,
       };
     },
-    "PUT /v1/stacks/{name}": async ({ params, query, body, actor, ifMatch }) => {
-      const { name } = params;
-      if (body.name !== name)
-        throw new DavitError("invalid_input", `cannot deploy ${name}: the specification names stack '${body.name}'`);
-      requireStackAccess(deps, actor, "stack.deploy", name);
-      const { secrets = [], source, ...spec } = body;
-      const deploy = (query.partial === true ? deployPartOfStack : deployStack)(
-        spec,
-        sealSecrets(backend, `deploy ${name}`, secrets),
-      );
-      const deployment = ifStackUnchanged(
-        name,
-        ifMatch,
-        withLifetime(spec, lifetimeOf(query.expiresIn), (state, context) => deploy(state, { ...context, source })),
-      );
-      const { command, warnings } = await withImageDigests(backend, deployment, query.pull);
-      if (query.dryRun === true) {
-        const { index: _indexAfterDeploy, expiresAtMs, ...planned } = backend.dryRun(command);
-        return {
-          ...planned,
-          warnings: [...planned.warnings, ...warnings],
-          ...expiryField(expiresAtMs),
-          ...optionalField("index", currentIndexOf(name)),
-          revision: backend.revision(),
-          dryRun: true,
-        };
-      }
-      const { result, revision } = await mutate(deps, actor, "stack.deploy", command, name);
-      const { expiresAtMs, ...deployed } = { ...result, warnings: [...result.warnings, ...warnings] };
-      return { ...deployed, ...expiryField(expiresAtMs), revision, dryRun: false };
-    },
+    "PUT /v1/stacks/{name}": deployHandler(deps, currentIndexOf),
     "POST /v1/stacks/{name}/rollback": ({ params, query, actor, ifMatch }) =>
       rollBack(deps, actor, params.name, { ifMatch, dryRun: query.dryRun === true }),
     "DELETE /v1/stacks/{name}": async ({ params: { name }, query, actor, ifMatch }) => {
@@ -88,6 +58,44 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       const { result, revision } = await mutate(deps, actor, "stack.remove", command, name);
       return { ...result, revision, dryRun: false };
     },
+  };
+}
+
+function deployHandler(
+  deps: ApiDependencies,
+  currentIndexOf: (name: string) => number | undefined,
+): Handlers<typeof contract>["PUT /v1/stacks/{name}"] {
+  const { backend } = deps;
+  return async ({ params, query, body, actor, ifMatch }) => {
+    const { name } = params;
+    if (body.name !== name)
+      throw new DavitError("invalid_input", `cannot deploy ${name}: the specification names stack '${body.name}'`);
+    requireStackAccess(deps, actor, "stack.deploy", name);
+    const { secrets = [], source, ...spec } = body;
+    const deploy = (query.partial === true ? deployPartOfStack : deployStack)(
+      spec,
+      sealSecrets(backend, `deploy ${name}`, secrets),
+    );
+    const deployment = ifStackUnchanged(
+      name,
+      ifMatch,
+      withLifetime(spec, lifetimeOf(query.expiresIn), (state, context) => deploy(state, { ...context, source })),
+    );
+    const { command, warnings } = await withImageDigests(backend, deployment, query.pull);
+    if (query.dryRun === true) {
+      const { index: _indexAfterDeploy, expiresAtMs, ...planned } = backend.dryRun(command);
+      return {
+        ...planned,
+        warnings: [...planned.warnings, ...warnings],
+        ...expiryField(expiresAtMs),
+        ...optionalField("index", currentIndexOf(name)),
+        revision: backend.revision(),
+        dryRun: true,
+      };
+    }
+    const { result, revision } = await mutate(deps, actor, "stack.deploy", command, name);
+    const { expiresAtMs, ...deployed } = { ...result, warnings: [...result.warnings, ...warnings] };
+    return { ...deployed, ...expiryField(expiresAtMs), revision, dryRun: false };
   };
 }
 

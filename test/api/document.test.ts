@@ -109,6 +109,8 @@ function everyCall(): readonly Call[] {
     ["PUT", `/v1/image-uploads/${digestOf(CONFIG)}?size=${CONFIG.length}`, CONFIG],
     ["POST", "/v1/images", { name: "app", config: digestOf(CONFIG) }],
     ["GET", "/v1/images"],
+    ["GET", "/v1/image-checks"],
+    ["GET", "/v1/stacks/shop/unmounted-volumes"],
     ["DELETE", "/v1/images/app"],
     ["GET", "/v1/certificates"],
     ["GET", "/v1/authority"],
