@@ -5,6 +5,8 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { installScriptArgv } from "../../src/ssh/bootstrap/engine.ts";
 import { KilledHost } from "../fakes/killed-host.ts";
+import { ensureDependencies } from "../../src/ssh/bootstrap/update-agent.ts";
+import { factsOf } from "./host-facts.ts";
 
 /** Records its name, its last argument, and whether daemon.json exists. `is-active` fails, as before a first start. */
 const RECORDER = `#!/bin/sh
@@ -66,3 +68,11 @@ test.each([
     expect(JSON.parse(read("etc/docker/daemon.json"))).toEqual(expected);
   },
 );
+
+test("an agent upgrade continues with a note if only rsync cannot be installed, but fails for other packages", async () => {
+  const shell = { target: "n1", exec: async () => ({ exitCode: 100, stdout: "E: no mirror\n", stderr: "" }) };
+  const upgradeWith = (tools: string) =>
+    ensureDependencies(shell, factsOf({ docker: "server 26.1.5 1.45", tools }), () => undefined);
+  expect((await upgradeWith("ip\nnft\nwg\nconntrack\nhaproxy")).message).toContain("Install rsync later");
+  await expect(upgradeWith("ip\nnft\nwg\nconntrack")).rejects.toThrow("no mirror");
+});

@@ -2,7 +2,7 @@
 // keep running.
 
 import type { NodeLogin } from "../../contract/nodes.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { BULK_KEEP_ALIVE, connect, type Hop } from "../connection.ts";
@@ -13,8 +13,10 @@ import { type Architecture, architectureOfHost } from "./architecture.ts";
 import type { PackableBinary } from "./binary.ts";
 import { ensureEngine } from "./engine.ts";
 import { gatherFacts } from "./preflight.ts";
-import { type StepProgress, createStepRunner } from "./steps.ts";
+import { type StepOutcome, type StepProgress, createStepRunner } from "./steps.ts";
 import { JOIN_TIMEOUTS, openRootShell } from "./user-connection.ts";
+import type { HostFacts } from "./facts.ts";
+import { planTools } from "./network-plan.ts";
 
 export type UpdateInput = {
   /** A shell with root access to the node. */
@@ -46,7 +48,7 @@ export async function updateAgent(
   }
   const binary = await input.binaryFor(architectureOfHost(facts));
   await steps.run("engine", "install the agent's dependencies", (reportProgress) =>
-    ensureEngine(shell, facts, reportProgress),
+    ensureDependencies(shell, facts, reportProgress),
   );
   const changedFiles = await steps.run("files", "write the agent's files", () => ensureCommonFiles(shell));
   // The key's line names one of those files, so it is written after them.
@@ -58,6 +60,25 @@ export async function updateAgent(
     ensureRunning(shell, facts, wasUploaded || changedFiles.length > 0, isInsideAgent),
   );
   return { isRestarted, sha256: binary.sha256 };
+}
+
+/** A node that worked without rsync is upgraded even if it cannot get it, for example without a package mirror. */
+export async function ensureDependencies(
+  shell: HostCommands,
+  facts: HostFacts,
+  reportProgress: (message: string) => void,
+): Promise<StepOutcome<void>> {
+  try {
+    return await ensureEngine(shell, facts, reportProgress);
+  } catch (error) {
+    const lacksOnlyRsync =
+      facts.docker.active && planTools({ ...facts, tools: [...facts.tools, "rsync"] }).kind === "present";
+    if (!lacksOnlyRsync) throw error;
+    return {
+      value: undefined,
+      message: `${reasonOf(error)}. Install rsync later: moves and copies of volumes need it`,
+    };
+  }
 }
 
 /**

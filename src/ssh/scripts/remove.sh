@@ -78,6 +78,8 @@ tear_down() {
   if [ -x "$AGENT_BINARY" ]; then
     if "$AGENT_BINARY" agent network-remove; then echo "removed davit's network from the host"; else failed=1; fi
   fi
+  # After davit upgrade --back, the agent does not know this folder.
+  rm -rf /etc/wireguard/davit
   if [ -n "$failed" ]; then
     echo "$REMOVAL_FAILURE_LINE"
     exit 1

@@ -1,4 +1,5 @@
-// Tests what happens to volume data on real hosts when their nodes are removed and join again.
+// Tests what happens to volume data on real hosts when their nodes are removed and join again, and hosts that are
+// cloned or get a new host key.
 
 import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
@@ -15,6 +16,10 @@ beforeAll(async () => {
   cluster = await startCluster({ lab, nodes: 3 });
 });
 afterAll(() => cluster.down());
+
+function addCommand(host: string): readonly string[] {
+  return ["node", "add", `root@${lab.ip(host)}`, "--identity", lab.identityPath, "--accept-host-key"];
+}
 
 /** Returns the hosts on which Docker lists the volume. */
 async function hostsWith(volume: string): Promise<readonly string[]> {
@@ -99,6 +104,44 @@ test("when a removed host rejoins before davit has cleaned it up, the join does 
   await stack.remove();
 });
 
+test("a clone of a node stays out of the mesh, and `node add` gives it a new identity", async () => {
+  const { coordinator } = cluster;
+  await coordinator.must(["node", "rm", "n3"]);
+  await lab.destroy("n3");
+  await lab.run("clone", "n2", "n3");
+  await lab.start("n3");
+  await lab.wait("n3");
+  await waitUntil("the clone's agent refuses the mesh", 60_000, async () =>
+    (await lab.on("n3", "journalctl -u davit-agent -o cat")).includes("stays out of the mesh"),
+  );
+  expect(await lab.on("n1", "wg show davit-wg endpoints")).not.toContain(lab.ip("n3"));
+  const { stderr } = await coordinator.cli([...addCommand("n3"), "--name", "n3"], { timeoutMs: 240_000 });
+  expect(stderr).toContain("the host is a clone of node n2");
+  const nodes = await coordinator.get<readonly NodeView[]>("/v1/nodes");
+  expect(nodes.map(({ presence }) => presence)).toEqual(["ready", "ready", "ready"]);
+  const meshKeys = await Promise.all(["n2", "n3"].map((host) => lab.on(host, "cksum < /etc/davit/mesh.key")));
+  expect(meshKeys[0]).not.toBe(meshKeys[1]);
+});
+
+test("a node with a new host key returns after the command in its message, or after `node add --accept-host-key`", async () => {
+  const { coordinator } = cluster;
+  const node = (): Promise<NodeView> => coordinator.get<NodeView>("/v1/nodes/n2");
+  async function renewHostKey(): Promise<readonly string[]> {
+    await lab.on("n2", "rm /etc/ssh/ssh_host_*; ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/ssh_host_ed25519_key");
+    await lab.crash("n2");
+    await lab.start("n2");
+    await waitUntil("n2 has another host key", 60_000, async () => {
+      const { presence, message } = await node();
+      return presence !== "ready" && message.includes("--host-key SHA256:");
+    });
+    return (await node()).message.split("run davit ").at(-1)?.split(" ") ?? [];
+  }
+  await coordinator.must(await renewHostKey());
+  await waitUntil("n2 is ready", 60_000, async () => (await node()).presence === "ready");
+  await renewHostKey();
+  expect(await coordinator.must(addCommand("n2"))).toContain("is ready");
+});
+
 test("a host whose cluster no longer exists joins another cluster with --take-over, and keeps its volumes", async () => {
   const stack = new LabStack(cluster, "late");
   const db = { image: stack.image("v1"), volumes: ["data:/data"], stop_grace_period: "1s", deploy: { mode: "global" } };
@@ -107,7 +150,7 @@ test("a host whose cluster no longer exists joins another cluster with --take-ov
   const heir = new CoordinatorProcess(mkdtempSync(join(lab.directory, "data-")));
   await heir.start();
   try {
-    const argv = ["node", "add", `root@${lab.ip("n1")}`, "--identity", lab.identityPath, "--accept-host-key"];
+    const argv = addCommand("n1");
     await waitUntil("the host says that nobody drives it", 60_000, async () => {
       const { stderr } = await heir.cli(argv, { timeoutMs: 60_000 });
       expect(stderr).toContain("of another davit cluster");
