@@ -1,7 +1,7 @@
 // Runs the simulator with a range of seeds and prints the violations. Exits with 1 if an invariant is violated, and
 // with 2 on invalid arguments. `--seed` alone runs one seed; with `--seeds` it sets the first seed. Usage: npm run sim
 // -- [--seeds N] [--seed SEED] [--trace] [--json] [--workers N] [--storm SECONDS] [--nodes N] [--faults a,b] [--jobs N]
-// [--stop] [--progress]
+// [--stop] [--progress] [--volumes]
 
 import { parseArgs } from "node:util";
 import { runSeed, type RunOptions } from "../test/sim/run-seed.ts";
@@ -33,6 +33,7 @@ const { values } = parseArgs({
     faults: { type: "string" },
     jobs: { type: "string" },
     workers: { type: "string", default: "1" },
+    volumes: { type: "boolean", default: false },
     stop: { type: "boolean", default: false },
     trace: { type: "boolean", default: false },
     json: { type: "boolean", default: false },
@@ -51,6 +52,7 @@ function optionsOf(seed: number): RunOptions {
   return {
     seed,
     isTraced: values.trace,
+    isAboutVolumes: values.volumes,
     ...(values.storm === undefined ? {} : { stormMs: integerOption("storm", 1) * 1_000 }),
     ...(values.nodes === undefined ? {} : { nodes: integerOption("nodes", 1) }),
     ...(values.jobs === undefined ? {} : { jobs: integerOption("jobs", 0) }),
@@ -71,7 +73,7 @@ function replay(seed: number): number {
   const { violation, lines, hash, nodes, faults } = runSeed(optionsOf(seed));
   if (values.trace) for (const line of lines) console.log(line);
   if (violation !== undefined)
-    console.log(renderViolation({ seed, ...violation, nodes, faults, lines: lines.slice(-30) }));
+    console.log(renderViolation({ seed, ...violation, nodes, faults, lines: lines.slice(-30) }, values.volumes));
   console.log(`hash ${hash}`);
   return violation === undefined ? 0 : 1;
 }
@@ -111,7 +113,8 @@ async function sweepInChildProcess(first: number, count: number): Promise<Sweep>
   const passed = (["storm", "nodes", "faults", "jobs"] as const).flatMap((name) =>
     values[name] === undefined ? [] : [`--${name}`, values[name]],
   );
-  const argv = ["--seeds", `${count}`, "--seed", `${first}`, "--json", ...passed, ...(values.stop ? ["--stop"] : [])];
+  const flags = (["stop", "volumes"] as const).flatMap((name) => (values[name] ? [`--${name}`] : []));
+  const argv = ["--seeds", `${count}`, "--seed", `${first}`, "--json", ...passed, ...flags];
   const child = Bun.spawn([process.execPath, import.meta.filename, ...argv], { stdout: "pipe", stderr: "inherit" });
   const text = await new Response(child.stdout).text();
   await child.exited;
@@ -131,18 +134,20 @@ async function main(): Promise<number> {
   if (values.json) console.log(renderSweep(sweep));
   else {
     const seconds = (performance.now() - startedMs) / 1_000;
-    for (const found of sweep.violations) console.log(`${renderViolation(found)}\n`);
-    console.log(renderMatrix(sweep.matrix));
+    for (const found of sweep.violations) console.log(`${renderViolation(found, values.volumes)}\n`);
+    const commands = [...sweep.matrix].map(([command, count]) => `${command} ${count}`).sort();
+    console.log(values.volumes ? `accepted commands: ${commands.join(", ")}` : renderMatrix(sweep.matrix));
     const speed = Math.round(sweep.simulatedMs / 1_000 / seconds);
     console.log(
       `\n${sweep.seeds} seeds from ${first}, ${Math.round(sweep.simulatedMs / 1_000)} simulated seconds in ${seconds.toFixed(1)} s: ` +
         `${speed} × real time; ${sweep.violations.length} violations`,
     );
     const { handovers, fences, frozen } = sweep.leased;
-    console.log(
-      `tasks that must never run twice: ${handovers} went to another host, ${fences} were ended by a fence; ` +
-        `${frozen} ran twice while a machine stood still`,
-    );
+    if (!values.volumes)
+      console.log(
+        `tasks that must never run twice: ${handovers} went to another host, ${fences} were ended by a fence; ` +
+          `${frozen} ran twice while a machine stood still`,
+      );
     for (const { seed, invariant, sentence } of sweep.violations)
       console.log(`  ${seed}: ${invariant}: ${sentence.split("\n")[0]}`);
   }

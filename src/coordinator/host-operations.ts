@@ -31,21 +31,17 @@ import type { Trust } from "./keys/trust.ts";
 import type { AgentBinaries } from "./nodes/agent-binary.ts";
 import { AgentUpgrades } from "./nodes/agent-upgrades.ts";
 import { createHostCleanupController } from "./nodes/clean-host.ts";
+import { createVolumeControllers, type VolumeClients } from "./volumes/volume-controllers.ts";
 import { createVolumeReplicaClient } from "./volumes/volume-replica-client.ts";
 import { NodeJoiner } from "./nodes/join.ts";
 import { createNodePipe } from "./volumes/legacy/node-pipes.ts";
 import { createPeerPipe } from "./volumes/peer-pipes.ts";
 import { createLegacyRestic } from "./volumes/legacy/restic-runner.ts";
 import { createRepositoryClient } from "./volumes/repository-client.ts";
-import { createResticClient, type ResticClient } from "./volumes/restic-client.ts";
-import { StagingCleanupController } from "./volumes/staging-cleanup-controller.ts";
-import { VolumeBackupController } from "./volumes/volume-backup-controller.ts";
-import { VolumeReplicaController } from "./volumes/volume-replica-controller.ts";
-import { VolumeDeletionController } from "./volumes/volume-deletion-controller.ts";
+import { createResticClient } from "./volumes/restic-client.ts";
+import type { VolumeBackupControllerInput } from "./volumes/volume-backup-controller.ts";
 import { createVolumeClient, type VolumeClientInput } from "./volumes/volume-client.ts";
-import { VolumeInventoryController } from "./volumes/volume-inventory-controller.ts";
 import { createVolumeStoreClient } from "./volumes/volume-store-client.ts";
-import { VolumeTransferController } from "./volumes/volume-transfer-controller.ts";
 import { AddressChangeController } from "./nodes/address-change-controller.ts";
 
 /** The SSH connections to the nodes, and the cluster's key that authenticates them. */
@@ -100,13 +96,23 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
   const agentShell = (node: Node): HostCommands => createAgentShell(agents, node);
   const hostCleanup = createHostCleanupController(context, links);
   const addressChanges = new AddressChangeController(context, { shell: agentShell, links });
-  const deletions = createVolumeDeletionController(input, agentShell);
   const transports = volumeTransports(input, agents);
   const volumes = createVolumeClient(transports);
-  const store = createVolumeStoreClient(agents, () => input.queue.state);
-  const transfers = new VolumeTransferController(context, { hosts: volumes, store });
-  const repositories = createRepositoryClient(transports, createLegacyRestic(transports));
-  const backups = createVolumeBackupController(input, createResticClient(repositories));
+  const {
+    transfers,
+    backups,
+    all: volumeControllers,
+  } = createVolumeControllers(
+    context,
+    {
+      volumes,
+      replicas: createVolumeReplicaClient(transports),
+      store: createVolumeStoreClient(agents, () => input.queue.state),
+      restic: createResticClient(createRepositoryClient(transports, createLegacyRestic(transports))),
+      deleteOn: volumeDeleter(input, agentShell),
+    },
+    backupInputOf(input),
+  );
   return {
     joins: new NodeJoiner({
       ...input,
@@ -128,12 +134,7 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
     controllers: [
       hostCleanup,
       addressChanges,
-      deletions,
-      transfers,
-      backups,
-      new VolumeReplicaController(context, { hosts: createVolumeReplicaClient(transports), store }),
-      new VolumeInventoryController(context, { store, newIds: () => commandContextFactory(input)().newId }),
-      new StagingCleanupController(context, { ...transports, hosts: volumes }),
+      ...volumeControllers,
       new DigestAdoptionController(context, createAgentCalls(agents)),
       new ImageCleanupController(context, blobs),
       new ImageDeliveryController(context, { blobs, hosts: createImageClient(agents, blobs) }),
@@ -155,29 +156,26 @@ function volumeTransports({ queue, clock, log }: HostOperationsInput, agents: Ag
   };
 }
 
-/** Creates the controller that deletes the data of removed volumes through the nodes' container engines. */
-function createVolumeDeletionController(
-  { queue, coordinator }: HostOperationsInput,
+/** Deletes the data of removed volumes through the nodes' container engines. */
+function volumeDeleter(
+  { queue }: HostOperationsInput,
   agentShell: (node: Node) => HostCommands,
-): VolumeDeletionController {
-  return new VolumeDeletionController(coordinator.context, {
-    deleteOn: async (id, volume, wasUsed) => {
-      const node = queue.state.node.get(id);
-      if (node === undefined) return false;
-      return await deleteVolume(agentShell(node), { volume, clusterId: clusterOf(queue.state).id, wasUsed });
-    },
-  });
+): VolumeClients["deleteOn"] {
+  return async (id, volume, wasUsed) => {
+    const node = queue.state.node.get(id);
+    if (node === undefined) return false;
+    return await deleteVolume(agentShell(node), { volume, clusterId: clusterOf(queue.state).id, wasUsed });
+  };
 }
 
 const PASSWORD_BYTES = 32;
 
-function createVolumeBackupController(input: HostOperationsInput, hosts: ResticClient): VolumeBackupController {
-  const { coordinator, random, unseal, sealSecret } = input;
-  return new VolumeBackupController(coordinator.context, {
+function backupInputOf(input: HostOperationsInput): Omit<VolumeBackupControllerInput, "hosts"> {
+  const { random, unseal, sealSecret } = input;
+  return {
     commandContext: commandContextFactory(input),
-    hosts,
     unseal,
     // Hex-encoded, so that a person can type it.
     newPassword: (name) => sealSecret(name, Buffer.from(Buffer.from(random.bytes(PASSWORD_BYTES)).toString("hex"))),
-  });
+  };
 }

@@ -4,7 +4,7 @@
 import type { Clock } from "../../src/ports/clock.ts";
 import type { EngineVolume, EngineVolumes } from "../../src/ports/engine-volumes.ts";
 import type { VolumeDisk } from "../../workers/agent/volumes/store/volume-disk.ts";
-import { VolumeStore } from "../../workers/agent/volumes/store/volume-store.ts";
+import { VolumeStore, type VolumeStoreInput } from "../../workers/agent/volumes/store/volume-store.ts";
 
 type Folder = { readonly inode: number; writes: string[] };
 type Entry = { readonly volume: EngineVolume; readonly files: Map<string, string>; data: Folder | undefined };
@@ -13,14 +13,29 @@ export class VolumeNode {
   readonly store: VolumeStore;
   readonly entries = new Map<string, Entry>();
   /** The names of the volumes that a running container has. */
-  readonly inUse = new Set<string>();
+  inUse: Pick<ReadonlySet<string>, "has"> = new Set();
   /** How many more changes succeed before the agent is killed. */
   changesLeft = Infinity;
   #counter = 0;
 
+  readonly #input: VolumeStoreInput;
+
   constructor(name: string, clock: Pick<Clock, "nowMs">, clusterId = "cluster") {
     const newId = (): string => `${++this.#counter}-${name}`;
-    this.store = new VolumeStore({ volumes: this.#volumes(), disk: this.#disk(), clock, clusterId, newId });
+    this.#input = { volumes: this.#volumes(), disk: this.#disk(), clock, clusterId, newId };
+    this.store = new VolumeStore(this.#input);
+  }
+
+  /** Returns the store of another agent process, which awaits `before` ahead of each call to Docker or the disk. */
+  createStore(before: () => Promise<unknown>): VolumeStore {
+    const delayed = <Port extends object>(port: Port): Port =>
+      Object.fromEntries(
+        Object.entries(port as Record<string, (...args: unknown[]) => unknown>).map(([name, call]) => [
+          name,
+          (...args: unknown[]) => before().then(() => call(...args)),
+        ]),
+      ) as Port;
+    return new VolumeStore({ ...this.#input, volumes: delayed(this.#input.volumes), disk: delayed(this.#input.disk) });
   }
 
   /** Creates a volume, or replaces its data folder behind the store's back. */

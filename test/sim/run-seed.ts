@@ -14,6 +14,7 @@ import { PlanChecks } from "./checks/plan-checks.ts";
 import { missedPlanSteps, unmetConditions } from "./checks/steady-state-checks.ts";
 import { ViolationRecorder, type Violation } from "./checks/violation.ts";
 import { NEEDLESS_WAIT_RULE } from "./checks/wait-checks.ts";
+import { runVolumeSeed } from "./volumes/run-seed.ts";
 import { type Fault, FaultInjector, FAULTS, type CoverageMatrix } from "./workload/faults.ts";
 import { Operator } from "./workload/operator.ts";
 import { UntrustedClients } from "./workload/untrusted-clients.ts";
@@ -49,6 +50,8 @@ export type RunOptions = {
   readonly faults?: readonly string[];
   /** The number of jobs in each stack. If absent, a small random number is used. */
   readonly jobs?: number;
+  /** Runs the simulation of volumes instead. */
+  readonly isAboutVolumes?: boolean;
 };
 
 /**
@@ -73,6 +76,7 @@ export type RunResult = {
 
 /** Runs one seed. The same options always give the same events and result. */
 export function runSeed(options: RunOptions): RunResult {
+  if (options.isAboutVolumes === true) return runVolumeSeed(options);
   const run = new Run(options);
   run.runWithFaults(options.stormMs ?? FAULT_PHASE_MS);
   run.runRecovery();

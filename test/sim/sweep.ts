@@ -116,11 +116,14 @@ export function renderMatrix(matrix: ReadonlyMap<string, number>): string {
 }
 
 /** Renders a violation with the journal lines before it and the command that reproduces it. */
-export function renderViolation({ seed, invariant, sentence, atMs, nodes, faults, lines }: SeedViolation): string {
+export function renderViolation(
+  { seed, invariant, sentence, atMs, nodes, faults, lines }: SeedViolation,
+  isAboutVolumes = false,
+): string {
   return [
     `seed ${seed} (${nodes} nodes; ${faults.join(", ")})`,
     ...lines.map((line) => `  ${line}`),
     `VIOLATION ${invariant} at ${(atMs / 1_000).toFixed(3)} s: ${sentence}`,
-    `replay: npm run sim -- --seed ${seed} --trace`,
+    `replay: npm run sim -- ${isAboutVolumes ? "--volumes " : ""}--seed ${seed} --trace`,
   ].join("\n");
 }

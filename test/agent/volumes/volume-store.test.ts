@@ -74,7 +74,7 @@ test("a copy never replaces newer data, data in use, or data that is not davit's
   newer.put("data", ["newer"]);
   await admit(newer, SECOND);
   await expect(copy(newer, ["older"])).rejects.toThrow("may be newer");
-  used.inUse.add("data");
+  used.inUse = new Set(["data"]);
   await expect(copy(used, ["a"])).rejects.toThrow("container db.1 uses volume data");
   foreign.put("data", ["theirs"]);
   foreign.put("staging", ["ours"]);

@@ -88,7 +88,7 @@ export class MachineEngine {
   readonly programOf: (image: string) => Program;
   readonly containers = new Map<string, SimContainer>();
   readonly images = new Set<string>();
-  readonly volumes = new Set<string>();
+  volumes: { has(name: string): boolean; add(name: string): unknown } = new Set<string>();
   readonly networks = new Map<string, EngineNetwork>();
   readonly #subscribers = new Set<EventSubscriber>();
   readonly #prefix: string;

@@ -21,6 +21,8 @@ export type ClusterOptions = {
   readonly isTraced?: boolean;
   /** The maximum rate error of a machine's clock, as a fraction. */
   readonly drift?: number;
+  /** Default: true. */
+  readonly hasOldAgents?: boolean;
 };
 
 export class Cluster {
@@ -41,7 +43,7 @@ export class Cluster {
     this.machine = new CoordinatorMachine(this.simulation, "coordinator", file, this.hosts, this.#randomClockRate());
     const nowMs = this.machine.clock.nowMs();
     for (let number = 1; number <= plan.nodes; number++) {
-      const host = this.#addHost(number, chance.oneOf(2, 4, 8));
+      const host = this.#addHost(number, chance.oneOf(2, 4, 8), plan.hasOldAgents !== false && number % 4 === 0);
       const labels = { disk: chance.oneOf("ssd", "hdd"), zone: chance.oneOf("a", "b") };
       const record = host.record(this.#subnet(file.state), nowMs, labels);
       host.meshAddress = meshAddress(parseCidr(POOL), record.subnet);
@@ -81,7 +83,7 @@ export class Cluster {
     return machine;
   }
 
-  #addHost(number: number, cpus: number): Host {
+  #addHost(number: number, cpus: number, isOutdated: boolean): Host {
     const host = new Host(this.simulation, {
       id: asId<"node">(`node${String(number).padStart(2, "0")}`.padEnd(25, "0")),
       name: `n${number}`,
@@ -90,7 +92,7 @@ export class Cluster {
       resources: { cpus, memoryBytes: cpus * 2_000_000_000, generic: {} },
       issuerKeys: [publicKey(FIRST_KEY)],
       // Every fourth agent is outdated, as during a rolling upgrade.
-      protocol: number % 4 === 0 ? FIRST_PROTOCOL_WITH_PREPARATION - 1 : PROTOCOL_VERSION,
+      protocol: isOutdated ? FIRST_PROTOCOL_WITH_PREPARATION - 1 : PROTOCOL_VERSION,
     });
     this.hosts.set(host.address, host);
     return host;

@@ -3,6 +3,7 @@
 
 import { assembleCoordinator, initializeState } from "../../../src/coordinator/assemble.ts";
 import type { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
+import type { Controller, ControllerContext } from "../../../src/coordinator/controllers/controller.ts";
 import { ControllerRunner } from "../../../src/coordinator/controllers/runner.ts";
 import type { Coordinator } from "../../../src/coordinator/coordinator.ts";
 import type { Command, CommandContext } from "../../../src/core/commands/command.ts";
@@ -61,6 +62,10 @@ export class CoordinatorMachine implements NetworkMachine {
   #running: RunningCoordinator | undefined;
   /** Whether the coordinator is restarted when it exits. */
   isSupervised = true;
+  /** While set, the coordinator does not start. */
+  isHalted = false;
+  /** Creates further controllers for each process. */
+  moreControllers: (context: ControllerContext, lifetime: Lifetime) => readonly Controller[] = () => [];
   /** The simulation time at which the coordinator last resumed from a pause. */
   resumedMs = 0;
   #pausedMs = 0;
@@ -110,7 +115,8 @@ export class CoordinatorMachine implements NetworkMachine {
   }
 
   start(): void {
-    if (this.#machine === undefined || this.#process?.isAlive === true || this.refused !== undefined) return;
+    if (this.#machine === undefined || this.#process?.isAlive === true || this.refused !== undefined || this.isHalted)
+      return;
     const lifetime = new Lifetime("coordinator", this.#machine);
     this.#process = lifetime;
     this.resumedMs = 0;
@@ -139,7 +145,7 @@ export class CoordinatorMachine implements NetworkMachine {
       hasher: simHasher,
       nextRunTime,
       log,
-      dialer: this.#dialer(lifetime),
+      dialer: this.dialer(lifetime),
       signerOf: (known) => signerBy(() => newestKey(known())),
       verifierOf: (jwk) => verifierOf(() => [jwk]),
       newIssuerKey: async () => issuerKey(`issuer-${epoch.epoch}-${++keys}`, clock.nowMs()),
@@ -147,7 +153,7 @@ export class CoordinatorMachine implements NetworkMachine {
       onNodeRemoved: () => {},
       fatal,
     });
-    const runner = new ControllerRunner(controllers, log);
+    const runner = new ControllerRunner([...controllers, ...this.moreControllers(coordinator.context, lifetime)], log);
     this.#running = {
       machine: this,
       lifetime,
@@ -266,7 +272,7 @@ export class CoordinatorMachine implements NetworkMachine {
     );
   }
 
-  #dialer(lifetime: Lifetime): AgentDialer<Node> {
+  dialer(lifetime: Lifetime): AgentDialer<Node> {
     return {
       control: (target, via) => this.#dial(lifetime, target, via),
     };

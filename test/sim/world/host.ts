@@ -5,6 +5,7 @@ import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { Node, NodeStatus } from "../../../src/core/model/records.ts";
 import type { ResourceAmounts } from "../../../src/core/model/service-spec.ts";
 import { AgentCore } from "../../../workers/agent/agent-core.ts";
+import type { AgentPorts } from "../../../workers/agent/agent-ports.ts";
 import { bridgeOptions } from "../../../workers/agent/engine/bridge-options.ts";
 import type { AgentStream } from "../../../workers/agent/session/shared.ts";
 import type { HostResources } from "../../../workers/agent/host/resource-pressure.ts";
@@ -67,6 +68,8 @@ export class Host implements NetworkMachine {
   /** The agent's connections to and from its peers. */
   readonly peerConnections = new Set<PeerConnection>();
   meshAddress = "";
+  /** Set by the simulation of volumes, which gives the agent a volume store. */
+  admitTask: AgentPorts["admitTask"];
   isMemoryLow = false;
   /** Whether the host's firewall drops new connections from its peers. Established ones continue. */
   dropsMeshInput = false;
@@ -229,6 +232,7 @@ export class Host implements NetworkMachine {
             ),
         },
         liveContainers: () => new Set(this.engine.running.map(({ id }) => id)),
+        admitTask: this.admitTask,
         portOwners: () => () => undefined,
         containerNetwork: {
           bridgeOptions: async (name) => bridgeOptions(name, "20.10.24", 1_420),

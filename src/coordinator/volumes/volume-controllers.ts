@@ -1,0 +1,47 @@
+// Creates all controllers that work on the data of volumes. The coordinator gives them clients for real nodes, and the
+// simulator gives them models.
+
+import { hasVolumeOperations } from "../../core/facts/volume-transfers.ts";
+import type { Node } from "../../core/model/records.ts";
+import type { Controller, ControllerContext } from "../controllers/controller.ts";
+import { StagingCleanupController, type StagingCleanupControllerInput } from "./staging-cleanup-controller.ts";
+import { VolumeBackupController, type VolumeBackupControllerInput } from "./volume-backup-controller.ts";
+import { VolumeDeletionController, type VolumeDeletionControllerInput } from "./volume-deletion-controller.ts";
+import { VolumeInventoryController } from "./volume-inventory-controller.ts";
+import type { VolumeReplicaClient } from "./volume-replica-client.ts";
+import { VolumeReplicaController } from "./volume-replica-controller.ts";
+import type { VolumeStoreClient } from "./volume-store-client.ts";
+import { VolumeTransferController, type VolumeTransferControllerInput } from "./volume-transfer-controller.ts";
+
+export type VolumeClients = VolumeDeletionControllerInput & {
+  readonly volumes: VolumeTransferControllerInput["hosts"] & StagingCleanupControllerInput["hosts"];
+  readonly replicas: VolumeReplicaClient;
+  readonly store: VolumeStoreClient;
+  readonly restic: VolumeBackupControllerInput["hosts"];
+};
+
+export type VolumeControllers = {
+  readonly transfers: VolumeTransferController;
+  readonly backups: VolumeBackupController;
+  /** In the order in which they start. */
+  readonly all: readonly Controller[];
+};
+
+export function createVolumeControllers(
+  context: ControllerContext,
+  { volumes, replicas, store, restic, deleteOn }: VolumeClients,
+  backupInput: Omit<VolumeBackupControllerInput, "hosts">,
+): VolumeControllers {
+  const transfers = new VolumeTransferController(context, { hosts: volumes, store });
+  const backups = new VolumeBackupController(context, { ...backupInput, hosts: restic });
+  const hasOperations = ({ id }: Node): boolean => hasVolumeOperations(context.queue.state, id);
+  const all = [
+    new VolumeDeletionController(context, { deleteOn }),
+    transfers,
+    backups,
+    new VolumeReplicaController(context, { hosts: replicas, store }),
+    new VolumeInventoryController(context, { store, newIds: () => backupInput.commandContext().newId }),
+    new StagingCleanupController(context, { hosts: volumes, hasOperations }),
+  ];
+  return { transfers, backups, all };
+}

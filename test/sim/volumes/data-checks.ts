@@ -1,0 +1,157 @@
+// Checks that no data is lost or outdated. It knows only the writes, the users' commands and the faults, and never reads
+// the histories that davit keeps.
+//
+// D1: every write is on some disk or in some backup, unless a command named its data or its only disk was lost.
+// D2: a new task finds all writes of the task before it, unless a user has chosen other data in between.
+// D3: backups of a new volume never push out those of the volume that had the name before.
+
+import { parseStagingName } from "../../../src/core/model/staging-volume.ts";
+import type { Commit } from "../../../src/ports/store.ts";
+import type { ViolationRecorder } from "../checks/violation.ts";
+import type { SimContainer } from "../fakes/machine-engine.ts";
+import type { Cluster } from "../world/cluster.ts";
+import type { RunningCoordinator } from "../world/coordinator-machine.ts";
+import type { Host } from "../world/host.ts";
+import { BaseObserver } from "../world/simulation.ts";
+import { type SimSnapshot, type VolumeModel, volumesOf } from "./volume-model.ts";
+
+/** The events with which the coordinator confirms that a user, or `auto_promote`, has chosen other data. */
+const CHOICE_EVENTS = new Set(["volume.promoted", "volume.forgotten", "volume.removed"]);
+
+/** The data that the newest task of a volume got. `writes` is the folder's own list, so it grows with it. */
+type CurrentData = { readonly host: Host; readonly writes: readonly string[]; readonly isDestroyed?: true };
+
+export class DataChecks extends BaseObserver {
+  readonly #findings: ViolationRecorder;
+  readonly #cluster: Cluster;
+  readonly #model: VolumeModel;
+  /** The writes that must exist, with the names of their volumes. */
+  readonly #required = new Map<string, string>();
+  /** The folders, as lists of writes, that a command has named for deletion. */
+  readonly #namedFolders = new WeakSet<readonly string[]>();
+  readonly #current = new Map<string, CurrentData>();
+  /** The volumes for which a user has agreed to back up data that is unrelated to the earlier backups. */
+  readonly #mayReplaceBackups = new Set<string>();
+  /** Tasks and choices are numbered in the order in which they happen. */
+  #counter = 0;
+  readonly #taskNumbers = new Map<string, number>();
+  readonly #choiceNumbers = new Map<string, number>();
+  readonly #startedTasks = new Set<string>();
+
+  constructor(findings: ViolationRecorder, cluster: Cluster, model: VolumeModel) {
+    super();
+    this.#findings = findings;
+    this.#cluster = cluster;
+    this.#model = model;
+    model.onWrite = (volume, write) => this.#required.set(write, volume);
+  }
+
+  /** Checks D1. */
+  poll(): void {
+    const existing = this.#existingWrites();
+    for (const [write, volume] of this.#required)
+      if (!existing.has(write))
+        return this.#findings.report("D1", `${write} of ${volume} is on no disk and in no backup`);
+  }
+
+  override commitSubmitted(_coordinator: RunningCoordinator, { changes, events }: Commit): void {
+    for (const { type, subject } of events) if (CHOICE_EVENTS.has(type)) this.userChose(subject.name);
+    for (const change of changes)
+      if (change.kind === "task" && change.op === "put" && !this.#taskNumbers.has(change.record.id))
+        this.#taskNumbers.set(change.record.id, ++this.#counter);
+  }
+
+  /** Checks D2. A node that is cut off cannot know of a choice, so tasks from before the choice are exempt. */
+  override containerStarted(host: Host, container: SimContainer): void {
+    const taskId = container.request?.task.taskId;
+    if (taskId === undefined || this.#startedTasks.has(taskId)) return;
+    this.#startedTasks.add(taskId);
+    for (const name of volumesOf(container)) {
+      if ((this.#taskNumbers.get(taskId) ?? 0) < (this.#choiceNumbers.get(name) ?? 0)) continue;
+      const writes = this.#model.diskOf(host).writesOf(name) ?? [];
+      const previous = this.#current.get(name);
+      const found = new Set(writes);
+      const missing = previous?.writes.filter((write) => !found.has(write)) ?? [];
+      this.#findings.check(
+        "D2",
+        missing.length === 0,
+        () =>
+          `${container.name} starts on ${host.name} without ${missing.length} writes of ${name} from ${previous?.host.name}`,
+      );
+      this.#current.set(name, { host, writes });
+    }
+  }
+
+  /** The next task of the volume may start from any data. */
+  userChose(volume: string): void {
+    this.#choiceNumbers.set(volume, ++this.#counter);
+    this.#current.delete(volume);
+  }
+
+  /** A user has given up a host. A coordinator that is restored cannot learn what data it has. */
+  hostGivenUp(host: Host): void {
+    for (const [name, data] of this.#current)
+      if (data.host === host) this.#current.set(name, { ...data, isDestroyed: true });
+  }
+
+  /** A restored coordinator knows nothing of data that is gone or given up. */
+  coordinatorRestored(): void {
+    for (const [name, data] of this.#current) if (data.isDestroyed === true) this.userChose(name);
+  }
+
+  userAllowedBackupsOf(volume: string): void {
+    this.#mayReplaceBackups.add(volume);
+  }
+
+  userNamed(host: Host, name: string): void {
+    const writes = this.#model.diskOf(host).writesOf(name);
+    if (writes !== undefined) this.#namedFolders.add(writes);
+  }
+
+  /** Deletes a volume for davit. Returns false if it does not exist. */
+  delete(host: Host, name: string): boolean {
+    const disk = this.#model.diskOf(host);
+    const writes = disk.writesOf(name);
+    const existed = disk.entries.delete(name);
+    if (writes !== undefined && this.#namedFolders.has(writes)) this.#release(writes);
+    return existed;
+  }
+
+  /** Deletes a volume as `docker volume prune` on its host would. */
+  destroy(host: Host, name: string): void {
+    this.poll();
+    const disk = this.#model.diskOf(host);
+    const [writes = [], current] = [disk.writesOf(name), this.#current.get(name)];
+    if (current?.writes === writes) this.#current.set(name, { ...current, isDestroyed: true });
+    disk.entries.delete(name);
+    this.#release(writes);
+  }
+
+  /** Checks D3. Otherwise `keep` has named the snapshot. */
+  snapshotForgotten(volume: string, forgotten: SimSnapshot, newest: SimSnapshot): void {
+    const [first] = forgotten.writes;
+    this.#findings.check(
+      "D3",
+      first === undefined || newest.writes.includes(first) || this.#mayReplaceBackups.has(volume),
+      () =>
+        `a backup of ${volume} with ${newest.writes.length} unrelated writes pushes out one with ${forgotten.writes.length}`,
+    );
+    this.#release(forgotten.writes);
+  }
+
+  /** Allows these writes to be gone. Those that exist elsewhere must stay. */
+  #release(writes: readonly string[]): void {
+    const existing = this.#existingWrites();
+    for (const write of writes) if (!existing.has(write)) this.#required.delete(write);
+  }
+
+  #existingWrites(): ReadonlySet<string> {
+    const existing = new Set<string>();
+    for (const host of this.#cluster.nodes)
+      for (const [name, { data }] of this.#model.diskOf(host).entries)
+        if (parseStagingName(name) === undefined) for (const write of data?.writes ?? []) existing.add(write);
+    for (const snapshots of this.#model.snapshots.values())
+      for (const { writes } of snapshots) for (const write of writes) existing.add(write);
+    return existing;
+  }
+}

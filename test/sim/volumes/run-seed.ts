@@ -1,0 +1,194 @@
+// Runs one simulation of volumes from a seed: a small cluster with all volume controllers, a user who works with data,
+// and random faults. After the faults, the user follows davit's advice, and all services must run again (D4).
+
+import { commandContextFactory } from "../../../src/coordinator/backend.ts";
+import { createVolumeControllers } from "../../../src/coordinator/volumes/volume-controllers.ts";
+import { updateNode } from "../../../src/core/commands/nodes.ts";
+import { startService } from "../../../src/core/commands/stop-start.ts";
+import type { StackSpec } from "../../../src/core/model/service-spec.ts";
+import { parseStagingName } from "../../../src/core/model/staging-volume.ts";
+import { serviceOf, stackOf } from "../../fakes/stacks.ts";
+import { ViolationRecorder } from "../checks/violation.ts";
+import { nextRunTime } from "../fakes/calendar.ts";
+import { simHasher } from "../fakes/trust.ts";
+import { SeededRandom } from "../kernel/seeded-random.ts";
+import type { RunOptions, RunResult } from "../run-seed.ts";
+import { FaultInjector, FAULTS } from "../workload/faults.ts";
+import { UntrustedClients } from "../workload/untrusted-clients.ts";
+import { Cluster } from "../world/cluster.ts";
+import { DataChecks } from "./data-checks.ts";
+import { DataOperator } from "./data-operator.ts";
+import { SimVolumeClients } from "./volume-clients.ts";
+import { VolumeModel } from "./volume-model.ts";
+
+const FAULT_PHASE_MS = 300_000;
+const RECOVERY_DEADLINE_MS = 400_000;
+const RECOVERY_STEP_MS = 10_000;
+const CHECK_INTERVAL_MS = 5_000;
+/** The faults that can interrupt work on data. The other simulation covers the rest. */
+const DATA_FAULTS =
+  /^(node (cut|isolated)|coordinator (isolated|killed|stopped|paused|loses)|agent (killed|restarted|paused)|host (loses|shut)|engine (restarted|away)|container (dies|removed)|coordinator's disk|wall clock)/;
+
+export function runVolumeSeed(options: RunOptions): RunResult {
+  const run = new VolumeRun(options);
+  run.runWithFaults(options.stormMs ?? FAULT_PHASE_MS);
+  run.runRecovery();
+  return run.result(options.seed);
+}
+
+/** A database with one or two volumes, which may have a second copy and backups. */
+function randomStack(name: string, chance: SeededRandom): StackSpec {
+  const service = serviceOf(name, "db", { replicas: 1, volume: `${name}_data` });
+  const { container } = service.template;
+  const second = container.mounts.map((mount) => ({ ...mount, volume: `${name}_logs`, target: "/logs" }));
+  const mounts = [...container.mounts, ...(chance.happens(0.3) ? second : [])];
+  const stack = stackOf(name, [{ ...service, template: { ...service.template, container: { ...container, mounts } } }]);
+  const copy = { everyMs: 60_000, ...(chance.happens(0.4) && { promoteMs: 3_600_000 }) };
+  const backup = {
+    repository: "s3:https://s3.test/backups",
+    schedule: { cron: "* * * * *", timezone: "UTC" },
+    keep: { last: 2 },
+  };
+  const settings = { ...(chance.happens(0.7) && { copy }), ...(chance.happens(0.6) && { backup }) };
+  return { ...stack, volumes: stack.volumes.map((volume) => ({ ...volume, ...settings })) };
+}
+
+class VolumeRun {
+  readonly #cluster: Cluster;
+  readonly #findings: ViolationRecorder;
+  readonly #model: VolumeModel;
+  readonly #checks: DataChecks;
+  readonly #operator: DataOperator;
+  readonly #faults: FaultInjector;
+  readonly #chance: SeededRandom;
+  #clients: SimVolumeClients | undefined;
+
+  constructor({ seed, nodes, isTraced = false, faults }: RunOptions) {
+    const chance = new SeededRandom(`volumes ${seed}`);
+    const cluster = new Cluster({
+      seed: `volumes ${seed}`,
+      nodes: nodes ?? chance.oneOf(2, 3, 3, 4),
+      isTraced,
+      hasOldAgents: false,
+    });
+    const { simulation, machine } = cluster;
+    simulation.peerIntervalMs = 30_000;
+    const findings = new ViolationRecorder(() => simulation.nowMs);
+    const model = new VolumeModel(cluster);
+    const checks = new DataChecks(findings, cluster, model);
+    simulation.observers.push(checks, model);
+    simulation.journal.onError = (who, message, { reason = "" } = {}) => {
+      if (/invariant broken|the plan does not converge/.test(`${message} ${reason}`))
+        findings.report("broken", `${who}: ${message}: ${reason}`);
+    };
+    machine.moreControllers = (context, lifetime) => {
+      this.#clients = new SimVolumeClients(cluster, model, checks, lifetime);
+      const ports = { clock: context.clock, random: machine.chance.port, hasher: simHasher, nextRunTime };
+      return createVolumeControllers(context, this.#clients, {
+        commandContext: commandContextFactory({ ...ports, hasDnsHook: false }),
+        unseal: (sealed) => sealed,
+        newPassword: (name) => ({ id: simHasher.hash(name), sealed: btoa(name), isText: true }),
+      }).all;
+    };
+    const stacks = ["shop", "wiki"].slice(chance.below(2)).map((name) => randomStack(name, chance));
+    const part = chance.oneOf(0.1, 0.25, 0.5);
+    const kinds = FAULTS.filter(
+      ({ name }) => faults?.includes(name) ?? (DATA_FAULTS.test(name) && chance.happens(part)),
+    );
+    this.#operator = new DataOperator({ cluster, model, checks, findings, stacks, clients: () => this.#clients });
+    this.#faults = new FaultInjector(cluster, kinds, new UntrustedClients(findings, cluster));
+    [this.#cluster, this.#findings, this.#model, this.#checks, this.#chance] = [
+      cluster,
+      findings,
+      model,
+      checks,
+      chance,
+    ];
+  }
+
+  /** Returns false after a violation. */
+  #run(forMs: number): boolean {
+    const hasViolation = (): boolean => this.#findings.first !== undefined;
+    for (let leftMs = forMs; leftMs > 0 && !hasViolation(); leftMs -= CHECK_INTERVAL_MS) {
+      this.#cluster.run(Math.min(leftMs, CHECK_INTERVAL_MS), hasViolation);
+      this.#checks.poll();
+    }
+    return !hasViolation();
+  }
+
+  runWithFaults(forMs: number): void {
+    const { simulation } = this.#cluster;
+    this.#cluster.start();
+    this.#run(3_000);
+    this.#operator.act();
+    this.#run(15_000);
+    this.#faults.start();
+    const everyMs = this.#chance.oneOf(3_000, 8_000, 15_000);
+    while (simulation.nowMs < forMs && this.#run(this.#chance.exponential(everyMs))) this.#operator.act();
+  }
+
+  runRecovery(): void {
+    const { simulation } = this.#cluster;
+    this.#faults.stop();
+    this.#model.fullHosts.clear();
+    const deadlineMs = simulation.nowMs + RECOVERY_DEADLINE_MS;
+    while (this.#run(RECOVERY_STEP_MS)) {
+      const unmet = this.#unmetCondition();
+      if (unmet === undefined) return;
+      if (simulation.nowMs > deadlineMs) return this.#findings.report("D4", unmet);
+      void this.#followAdvice();
+    }
+  }
+
+  /** Activates the nodes and starts the services. For data that is gone or in conflict, uses the best copy that is left. */
+  async #followAdvice(): Promise<void> {
+    const { state, nodes } = this.#cluster;
+    const operator = this.#operator;
+    for (const { id, name } of state.node.values())
+      void operator.run(`active ${name}`, updateNode({ ref: id, patch: { availability: "active" } }));
+    for (const { id, name, stopped } of state.service.values())
+      if (stopped !== undefined) void operator.run(`start ${name}`, startService({ ref: id }));
+    for (const volume of state.volume.values()) {
+      const pin = state.volumePin.get(volume.id);
+      if (volume.replacedIn !== undefined || (pin?.conflict === undefined && pin?.isMissing === undefined)) continue;
+      let isSolved = pin.conflict === undefined && (await operator.promote(volume));
+      for (const host of nodes) isSolved ||= await operator.use(volume, host);
+      if (!isSolved) await operator.forget(volume);
+    }
+  }
+
+  #unmetCondition(): string | undefined {
+    const { state, nodes, machine } = this.#cluster;
+    if (machine.running === undefined) return "no coordinator runs";
+    if (state.volumeTransfer.size > 0) return "a transfer has neither finished nor ended";
+    if (state.volumeDeletion.size > 0) return "a deletion has not finished";
+    for (const { id, name } of state.service.values()) {
+      const tasks = [...state.task.values()].filter(
+        ({ serviceId, desired }) => serviceId === id && desired === "running",
+      );
+      if (!tasks.some((task) => state.taskStatus.get(task.id)?.state === "running"))
+        return `${name} does not run: ${tasks.map((task) => task.waiting ?? state.taskStatus.get(task.id)?.reason).join("; ")}`;
+    }
+    for (const host of nodes) {
+      const staging = [...this.#model.diskOf(host).entries.keys()].find(parseStagingName);
+      if (staging !== undefined) return `${staging} is left on ${host.name}`;
+    }
+    return undefined;
+  }
+
+  result(seed: number): RunResult {
+    const { simulation, nodes } = this.#cluster;
+    return {
+      seed,
+      violation: this.#findings.first,
+      hash: simulation.journal.hash,
+      nodes: nodes.length,
+      simulatedMs: simulation.nowMs,
+      events: simulation.scheduler.count,
+      faults: this.#faults.kinds.map(({ name }) => name),
+      matrix: this.#operator.accepted,
+      leased: { handovers: 0, fences: 0, frozen: 0 },
+      lines: simulation.journal.lines,
+    };
+  }
+}

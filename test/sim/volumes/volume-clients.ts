@@ -1,0 +1,222 @@
+// Implements the clients of the volume controllers on the model. A request takes time, needs a route to a living agent,
+// and may fail after it has had its effect.
+
+import type { VolumeClients } from "../../../src/coordinator/volumes/volume-controllers.ts";
+import { DavitError } from "../../../src/core/model/errors.ts";
+import type { VolumeId } from "../../../src/core/model/ids.ts";
+import type { Node } from "../../../src/core/model/records.ts";
+import { parseStagingName, stagingName } from "../../../src/core/model/staging-volume.ts";
+import type { VolumeNode } from "../../fakes/volume-node.ts";
+import type { Lifetime } from "../kernel/scheduler.ts";
+import type { Cluster } from "../world/cluster.ts";
+import type { Host } from "../world/host.ts";
+import { CLUSTER_ID } from "../world/simulation.ts";
+import type { DataChecks } from "./data-checks.ts";
+import type { SimSnapshot, VolumeModel } from "./volume-model.ts";
+
+const CALL_MS = 20;
+const COPY_MS = 1_500;
+/** How soon the coordinator notices that a request gets no answer. */
+const TIMEOUT_MS = 8_000;
+const MAX_PAUSE_MS = 10_000;
+
+/** The clients of one coordinator process. */
+export class SimVolumeClients implements VolumeClients {
+  readonly #cluster: Cluster;
+  readonly #model: VolumeModel;
+  readonly #checks: DataChecks;
+  readonly #lifetime: Lifetime;
+  /** The staging volumes of the imports that are being uploaded. */
+  readonly #uploads = new Set<string>();
+
+  constructor(cluster: Cluster, model: VolumeModel, checks: DataChecks, lifetime: Lifetime) {
+    this.#cluster = cluster;
+    this.#model = model;
+    this.#checks = checks;
+    this.#lifetime = lifetime;
+  }
+
+  readonly store: VolumeClients["store"] = {
+    list: (node) =>
+      this.#call(node, undefined, async (_, host) => {
+        const volumes = await this.#model.storeOf(host).list();
+        return new Map(volumes.map((volume) => [volume.name, volume]));
+      }),
+    assignRole: (node, request) =>
+      this.#call(node, `${request.volume} is ${request.assignment.role}`, (_, host) =>
+        this.#model.storeOf(host).assignRole(request),
+      ),
+    activate: (node, request) =>
+      this.#call(node, `activate ${request.volume} (${request.content.kind})`, (_, host) => {
+        if (request.content.kind === "new") this.#checks.userChose(request.volume);
+        return this.#model.storeOf(host).activate(request);
+      }),
+  };
+
+  readonly volumes: VolumeClients["volumes"] = {
+    checkMove: async (from, to, volumes, hasData) => {
+      await this.#call(from, undefined, (disk) => volumes.map(({ name }) => dataOf(disk, name)));
+      await this.#call(to, undefined, (disk, host) => {
+        this.#checkSpace(host);
+        const foreign = volumes.find((volume) => !hasData(volume) && (disk.writesOf(volume.name)?.length ?? 0) > 0);
+        if (foreign !== undefined) throw new DavitError("conflict", `${foreign.name} has other data on ${to.name}`);
+      });
+    },
+    copy: async (from, to, { id, name }, isLast) => {
+      const writes = await this.#call(from, `read ${name}`, (disk) => {
+        if (isLast && disk.inUse.has(name)) throw new DavitError("conflict", `a container uses ${name}`);
+        return dataOf(disk, name);
+      });
+      await this.#stage(to, stagingName("incoming", id), writes);
+    },
+    discard: async (node, { id }) => {
+      if (!this.#uploads.has(stagingName("incoming", id))) await this.#discard(node, stagingName("incoming", id));
+    },
+    cleanUpSource: async () => undefined,
+    listStaging: (node) => this.#call(node, undefined, (disk) => [...disk.entries.keys()].filter(parseStagingName)),
+    removeStaging: async (node, name) =>
+      !this.#uploads.has(name) &&
+      (await this.#call(node, `remove ${name}`, (disk) => disk.entries.delete(name) || true)),
+  };
+
+  readonly replicas: VolumeClients["replicas"] = {
+    sync: async (from, to, { id, name }) => {
+      const staging = stagingName("copying", id);
+      const writes = await this.#call(from, undefined, (disk) => dataOf(disk, name));
+      const present = await this.#call(to, undefined, (disk) => disk.writesOf(staging) ?? disk.writesOf(name));
+      if (present?.join() === writes.join()) return false;
+      await this.#stage(to, staging, writes);
+      return true;
+    },
+    pause: (from, volumes) =>
+      this.#call(from, undefined, (_, host) => {
+        const untilMs = this.#cluster.simulation.nowMs + MAX_PAUSE_MS;
+        for (const { name } of volumes) this.#model.pausedUntilMs.set(`${host.name} ${name}`, untilMs);
+      }),
+    resume: (from, volumes) =>
+      this.#call(from, undefined, (_, host) => {
+        for (const { name } of volumes) this.#model.pausedUntilMs.delete(`${host.name} ${name}`);
+      }),
+    verify: (_from, to) => this.#call(to, undefined, () => undefined),
+    activate: () => Promise.reject(new Error("invariant broken: only agents of earlier releases activate this way")),
+    discard: (to, id) => this.#discard(to, stagingName("copying", id)),
+  };
+
+  readonly restic: VolumeClients["restic"] = {
+    create: ({ node }) => this.#call(node, undefined, () => undefined),
+    backUp: ({ node, name }, { keep, refuseIfEmpty }) =>
+      this.#call(node, `back up ${name}`, (disk) => {
+        const writes = dataOf(disk, name);
+        if (refuseIfEmpty && writes.length === 0) throw new DavitError("conflict", `${name} is empty`);
+        const snapshot = {
+          id: this.#model.nextId("5").padEnd(64, "a"),
+          atMs: this.#cluster.machine.clock.nowMs(),
+          writes,
+        };
+        const snapshots = [...this.#snapshotsOf(name), snapshot];
+        const forgotten = snapshots.splice(0, Math.max(0, snapshots.length - (keep["last"] ?? Infinity)));
+        this.#model.snapshots.set(name, snapshots);
+        for (const old of forgotten) this.#checks.snapshotForgotten(name, old, snapshot);
+        return { snapshot: snapshot.id, bytes: writes.length, addedBytes: 0, warnings: [], notes: [] };
+      }),
+    snapshots: ({ node, name }) =>
+      this.#call(node, undefined, () =>
+        this.#snapshotsOf(name).map(({ id, atMs, writes }) => ({ id, atMs, bytes: writes.length })),
+      ),
+    restore: async ({ node, name, volumeId }, _volume, wanted) => {
+      const snapshot = this.#snapshotsOf(name).findLast(({ id }) => wanted === "latest" || id === wanted);
+      if (snapshot === undefined) throw new DavitError("not_found", `${name} has no such backup`);
+      await this.#stage(node, stagingName("incoming", volumeId as VolumeId), snapshot.writes);
+      return snapshot.id;
+    },
+    verify: ({ node }) => this.#call(node, undefined, () => ({ files: 1, bytes: 1 })),
+  };
+
+  readonly deleteOn: VolumeClients["deleteOn"] = async (id, name) => {
+    const node = this.#cluster.state.node.get(id);
+    if (node === undefined) return false;
+    return await this.#call(node, `delete ${name}`, (_, host) => {
+      if (this.#model.usersOf(host, name).length > 0) throw new DavitError("in_use", "a container uses it");
+      return this.#checks.delete(host, name);
+    });
+  };
+
+  /** Stages the data of an import as the API does, and discards it unless `commit` succeeds. */
+  async upload(node: Node, staging: string, writes: readonly string[], commit: () => Promise<boolean>): Promise<void> {
+    if (this.#uploads.has(staging)) return;
+    this.#uploads.add(staging);
+    const isStaged = await this.#stage(node, staging, writes).then(
+      () => true,
+      () => false,
+    );
+    this.#uploads.delete(staging);
+    if (!isStaged || !(await commit())) await this.#discard(node, staging);
+  }
+
+  /** Fills a staging volume in two steps, so that a failure can leave a part of the data. */
+  async #stage(node: Node, staging: string, writes: readonly string[]): Promise<void> {
+    for (const part of [writes.slice(0, writes.length / 2), writes]) {
+      await this.#sleep(COPY_MS / 2);
+      await this.#call(node, `stage ${part.length} writes in ${staging}`, (disk, host) => {
+        this.#checkSpace(host);
+        disk.put(staging, part, { "davit.cluster": CLUSTER_ID });
+      });
+    }
+  }
+
+  #snapshotsOf(name: string): readonly SimSnapshot[] {
+    return this.#model.snapshots.get(name) ?? [];
+  }
+
+  #checkSpace(host: Host): void {
+    if (this.#model.fullHosts.has(host))
+      throw new DavitError("conflict", "No space left on device", { kind: "no_space" });
+  }
+
+  #discard(node: Node, staging: string): Promise<void> {
+    return this.#call(node, `discard ${staging}`, (disk) => void disk.entries.delete(staging)).catch(() => undefined);
+  }
+
+  #sleep(meanMs: number): Promise<void> {
+    const { simulation, machine } = this.#cluster;
+    return simulation.scheduler.later(machine.chance.exponential(meanMs), this.#lifetime, () => undefined);
+  }
+
+  /** Runs `work` in the node's agent. `action` is written to the journal. */
+  #call<Result>(
+    node: Node,
+    action: string | undefined,
+    work: (disk: VolumeNode, host: Host) => Result | Promise<Result>,
+  ): Promise<Result> {
+    const { simulation, machine, hosts } = this.#cluster;
+    const { scheduler, network, journal } = simulation;
+    const host = hosts.get(node.address.host);
+    return new Promise((resolve, reject) => {
+      const timeout = scheduler.after(TIMEOUT_MS, this.#lifetime, () =>
+        reject(new DavitError("unavailable", `cannot reach the agent of ${node.name}`)),
+      );
+      const route = [machine.address, node.address.host];
+      if (host?.core === undefined || !host.engine.daemon.isAlive || !network.isOpen(route)) return;
+      const respond = (settle: () => void): void => {
+        if (!network.isOpen(route.toReversed())) return;
+        scheduler.after(network.delayMs(route), this.#lifetime, () => (timeout.cancel(), settle()));
+      };
+      scheduler.after(network.delayMs(route) + host.chance.exponential(CALL_MS), host.agentLife, async () => {
+        if (action !== undefined) journal.write(host.name, action);
+        try {
+          const result = await work(this.#model.diskOf(host), host);
+          respond(() => resolve(result));
+        } catch (error) {
+          respond(() => reject(error));
+        }
+      });
+    });
+  }
+}
+
+/** Returns a copy of the volume's writes. */
+function dataOf(disk: VolumeNode, name: string): readonly string[] {
+  const writes = disk.writesOf(name);
+  if (writes === undefined) throw new DavitError("conflict", `there is no volume ${name}`);
+  return [...writes];
+}
