@@ -51,14 +51,15 @@ test("`volume use` refuses without a node, and on a node that has no copy or doe
   expect(backend.model.state.volumePin.get(id)?.nodeIds).toEqual([N1]);
 });
 
-test("without a terminal, `volume promote` needs --yes", async () => {
+test("without a terminal, `volume promote` does not ask, and says what it does", async () => {
   const { backend, client, id } = await serveShop();
   backend.model.state.volumeCopy.set(id, { id, volumeIds: [id], nodeId: N2, atMs: backend.model.nowMs });
   backend.model.lose(N1);
   const cli = new Harness({ client });
-  expect(await cli.run("volume", "promote", "shop_data")).not.toBe(0);
-  expect(cli.stderr).toContain("run the command again with --yes");
-  expect(backend.model.state.volumePin.get(id)?.nodeIds).toEqual([N1]);
+  expect(await cli.run("volume", "promote", "shop_data")).toBe(0);
+  expect(cli.stderr).toContain("what was written later is only on n1");
+  expect(cli.stderr).toContain("so davit promotes the copy");
+  expect(backend.model.state.volumePin.get(id)?.nodeIds).toEqual([N2]);
 });
 
 test("`node drain` and `node rm` name the second copies on the node", async () => {

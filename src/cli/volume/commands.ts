@@ -9,6 +9,7 @@ import {
   type CliContext,
   type Commands,
   askConfirmation,
+  askYesNo,
   JSON_FLAG,
   printInfo,
   printResult,
@@ -375,7 +376,7 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
   docs: {
     brief: "start the services of a volume from its second copy, because its node is lost",
     fullDescription:
-      "For volumes with x-davit.copies: 2. Shows the age of the copy and asks for confirmation. Data written later stays on the lost node as an old copy, which is not used again unless you name that node in davit volume use. The command also works if the data was deleted from its node.",
+      "For volumes with x-davit.copies: 2. Shows the age of the copy, and on a terminal asks for confirmation. Data written later stays on the lost node as an old copy, which is not used again unless you name that node in davit volume use. The command also works if the data was deleted from its node.",
   },
   parameters: {
     positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
@@ -399,8 +400,8 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
         this,
         `the copy of ${name} on ${replica.node} is ${age} old: what was written later is ${isMissing === true ? "lost" : `only on ${source}`}`,
       );
-      if (!yes && !(await askConfirmation(this, "Use the copy?", "run the command again with --yes")))
-        return printInfo(this, "nothing was changed");
+      if (!yes && !this.canPrompt) printInfo(this, "there is no terminal to ask on, so davit promotes the copy");
+      else if (!yes && !(await askYesNo(this, "Use the copy?"))) return printInfo(this, "nothing was changed");
     }
     const withCopy = (await client("GET /v1/volumes")).filter((other) => other.copy !== undefined && other.id !== id);
     const promoted = await client("POST /v1/volumes/{ref}/promote", { ref: id });
