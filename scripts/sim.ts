@@ -136,7 +136,7 @@ async function main(): Promise<number> {
     const seconds = (performance.now() - startedMs) / 1_000;
     for (const found of sweep.violations) console.log(`${renderViolation(found, values.volumes)}\n`);
     const commands = [...sweep.matrix].map(([command, count]) => `${command} ${count}`).sort();
-    console.log(values.volumes ? `accepted commands: ${commands.join(", ")}` : renderMatrix(sweep.matrix));
+    console.log(values.volumes ? `accepted commands and events: ${commands.join(", ")}` : renderMatrix(sweep.matrix));
     const speed = Math.round(sweep.simulatedMs / 1_000 / seconds);
     console.log(
       `\n${sweep.seeds} seeds from ${first}, ${Math.round(sweep.simulatedMs / 1_000)} simulated seconds in ${seconds.toFixed(1)} s: ` +

@@ -4,6 +4,7 @@
 // D1: every write is on some disk or in some backup, unless a command named its data or its only disk was lost.
 // D2: a new task finds all writes of the task before it, unless a user has chosen other data in between.
 // D3: backups of a new volume never push out those of the volume that had the name before.
+// D5: a move, an import or a restore is not tried again after its third failure.
 
 import { parseStagingName } from "../../../src/core/model/staging-volume.ts";
 import type { Commit } from "../../../src/ports/store.ts";
@@ -17,11 +18,14 @@ import { type SimSnapshot, type VolumeModel, volumesOf } from "./volume-model.ts
 
 /** The events with which the coordinator confirms that a user, or `auto_promote`, has chosen other data. */
 const CHOICE_EVENTS = new Set(["volume.promoted", "volume.forgotten", "volume.removed"]);
+const COUNTED_EVENTS = /^(volume\.(promoted|moved|imported|copied|backed_up|conflict|transfer_ended)|service\.asleep)$/;
 
 /** The data that the newest task of a volume got. `writes` is the folder's own list, so it grows with it. */
 type CurrentData = { readonly host: Host; readonly writes: readonly string[]; readonly isDestroyed?: true };
 
 export class DataChecks extends BaseObserver {
+  /** How often each event about volumes and sleep has happened, by its type. */
+  readonly eventCounts = new Map<string, number>();
   readonly #findings: ViolationRecorder;
   readonly #cluster: Cluster;
   readonly #model: VolumeModel;
@@ -37,6 +41,8 @@ export class DataChecks extends BaseObserver {
   readonly #taskNumbers = new Map<string, number>();
   readonly #choiceNumbers = new Map<string, number>();
   readonly #startedTasks = new Set<string>();
+  /** The failed attempts of each transfer. A coordinator that is killed may lose the record of its last one. */
+  readonly #failureCounts = new WeakMap<RunningCoordinator, Map<string, number>>();
 
   constructor(findings: ViolationRecorder, cluster: Cluster, model: VolumeModel) {
     super();
@@ -54,11 +60,24 @@ export class DataChecks extends BaseObserver {
         return this.#findings.report("D1", `${write} of ${volume} is on no disk and in no backup`);
   }
 
-  override commitSubmitted(_coordinator: RunningCoordinator, { changes, events }: Commit): void {
+  override commitSubmitted(coordinator: RunningCoordinator, { changes, events }: Commit): void {
+    for (const { type } of events)
+      if (COUNTED_EVENTS.test(type)) this.eventCounts.set(type, (this.eventCounts.get(type) ?? 0) + 1);
+    for (const change of changes)
+      if (change.kind === "volumeTransfer" && change.op === "put" && change.record.failure !== undefined)
+        this.#attemptFailed(coordinator, change.record.id);
     for (const { type, subject } of events) if (CHOICE_EVENTS.has(type)) this.userChose(subject.name);
     for (const change of changes)
       if (change.kind === "task" && change.op === "put" && !this.#taskNumbers.has(change.record.id))
         this.#taskNumbers.set(change.record.id, ++this.#counter);
+  }
+
+  /** Checks D5. */
+  #attemptFailed(coordinator: RunningCoordinator, transferId: string): void {
+    const counts = this.#failureCounts.get(coordinator) ?? new Map<string, number>();
+    const count = (counts.get(transferId) ?? 0) + 1;
+    this.#failureCounts.set(coordinator, counts.set(transferId, count));
+    this.#findings.check("D5", count < 3, () => `transfer ${transferId} goes on after ${count} failures`);
   }
 
   /** Checks D2. A node that is cut off cannot know of a choice, so tasks from before the choice are exempt. */

@@ -2,13 +2,19 @@
 // restores the coordinator, at random and whatever state the cluster is in. davit may refuse any of it.
 
 import type { Command } from "../../../src/core/commands/command.ts";
-import { confirmDead, updateNode } from "../../../src/core/commands/nodes.ts";
+import { wakeServices } from "../../../src/core/commands/idle-scaling.ts";
+import { confirmDead, removeNode, updateNode } from "../../../src/core/commands/nodes.ts";
 import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { startService, stopService } from "../../../src/core/commands/stop-start.ts";
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
 import { useVolumeData } from "../../../src/core/commands/volumes/use-volume-data.ts";
 import { backUpVolume, restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
-import { importVolume, moveVolume, resolveImportTarget } from "../../../src/core/commands/volumes/volume-transfers.ts";
+import {
+  importVolume,
+  moveVolume,
+  resolveImportTarget,
+  volumesToSwitch,
+} from "../../../src/core/commands/volumes/volume-transfers.ts";
 import { forgetData, removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
@@ -44,11 +50,12 @@ export class DataOperator {
   readonly #chance: SeededRandom;
   readonly #backups: StoreFile[] = [];
   readonly #actions: readonly Action[];
+  #nodeReturnsMs = 0;
 
   constructor(input: DataOperatorInput) {
     this.#input = input;
     this.#chance = input.cluster.simulation.chance.fork("data operator");
-    const always: readonly Action[] = [this.#move, this.#move, this.#toggleService, this.#recoverLostNode];
+    const always: readonly Action[] = [this.#move, this.#move, this.#toggleService, this.#loseNode, this.#loseNode];
     const others: readonly Action[] = [
       this.#drain,
       this.promote,
@@ -63,6 +70,8 @@ export class DataOperator {
       this.#restoreCoordinator,
       this.#restoreCoordinator,
       this.#fillDisk,
+      this.#failReads,
+      this.#removeNode,
     ];
     // Each run leaves some actions out, so that the others happen more often.
     this.#actions = [...always, ...others.filter(() => this.#chance.happens(0.6))];
@@ -71,6 +80,8 @@ export class DataOperator {
   act(): void {
     const { state, nodes, machine } = this.#input.cluster;
     if (machine.isHalted) return;
+    const serviceIds = [...state.service.values()].map(({ id }) => id);
+    if (this.#chance.happens(0.3)) void this.run("wake services", (now) => wakeServices(now, serviceIds, "n1"));
     if (this.#backups.length === 0 || this.#chance.happens(0.3)) this.#backups.push(machine.file.copy());
     const [volume, host] = [this.#chance.pick([...state.volume.values()]), this.#chance.pick(nodes)];
     if (volume === undefined || host === undefined || this.#chance.happens(0.15)) this.deployMissing();
@@ -131,7 +142,6 @@ export class DataOperator {
     await this.run(`${availability} ${host.name}`, updateNode({ ref: host.id, patch: { availability } }));
   };
 
-  /** A stopped service has no task, like one that sleeps. */
   readonly #toggleService: Action = () => {
     const service = this.#chance.pick([...this.#input.cluster.state.service.values()]);
     if (service === undefined) return undefined;
@@ -139,16 +149,49 @@ export class DataOperator {
     return this.run(`${verb} ${service.name}`, command({ ref: service.id }));
   };
 
-  /** Does what a user does for a node that stays away: confirms it dead, or promotes the copies of its volumes. */
-  readonly #recoverLostNode: Action = (volume) => {
-    const { cluster, checks } = this.#input;
-    const host = this.#chance.pick(cluster.nodes.filter(({ id }) => !this.#isConnected(id)));
-    if (host === undefined || this.#chance.happens(0.6)) return this.promote(volume);
-    const command = confirmDead({ ref: host.id, isConnected: false });
-    return this.run(`confirm-dead ${host.name}`, command, (state) => {
-      checks.hostGivenUp(host);
-      if ([...state.cluster.values()].some(({ awaitedNodes }) => awaitedNodes !== undefined))
-        checks.coordinatorRestored();
+  /** Takes away a node with data, if possible one with a copy. The user then promotes it, confirms the node dead, or waits. */
+  readonly #loseNode: Action = (anyVolume) => {
+    const { state, simulation } = this.#input.cluster;
+    const replica = this.#chance.pick([...state.volumeCopy.values()].filter(({ atMs }) => atMs !== undefined));
+    const volume = state.volume.get(replica?.id ?? "") ?? anyVolume;
+    const { scheduler, network, journal } = simulation;
+    const host = this.#hostOf(state.volumePin.get(volume.id)?.nodeIds[0]);
+    if (host === undefined || scheduler.nowMs < this.#nodeReturnsMs) return;
+    const awayMs = this.#chance.oneOf(25_000, 40_000, 40_000, 60_000, 60_000, 330_000);
+    this.#nodeReturnsMs = scheduler.nowMs + awayMs;
+    journal.write("fault", `${host.name} is away for ${awayMs / 1_000} s`);
+    // A node that is cut off goes on writing.
+    if (this.#chance.happens(0.5)) network.isolate(host.address);
+    else host.powerOff();
+    scheduler.after(awayMs, undefined, () => (network.heal(host.address), host.powerOn()));
+    if (awayMs > 300_000 && volume.copy?.promoteMs !== undefined) return;
+    scheduler.after(this.#chance.between(10_000, 25_000), undefined, () => {
+      const isAutomatic = volume.copy?.promoteMs !== undefined || this.#chance.happens(0.2);
+      void (isAutomatic ? this.confirmDead(host) : this.promote(volume));
+    });
+  };
+
+  confirmDead(host: Host): Promise<boolean> {
+    const command = confirmDead({ ref: host.id, isConnected: this.#isConnected(host.id) });
+    return this.run(`confirm-dead ${host.name}`, command, (state) => this.#giveUp(state, host));
+  }
+
+  #giveUp(state: State, host: Host): void {
+    const { checks } = this.#input;
+    checks.hostGivenUp(host);
+    if ([...state.cluster.values()].some(({ awaitedNodes }) => awaitedNodes !== undefined))
+      checks.coordinatorRestored();
+  }
+
+  /** The host keeps its data and never returns. At least two nodes stay. */
+  readonly #removeNode: Action = (_, host) => {
+    const { nodes } = this.#input.cluster;
+    if (nodes.filter(({ isSupervised }) => isSupervised).length < 3 || this.#chance.happens(0.5)) return undefined;
+    const isCleaned = this.#isConnected(host.id);
+    return this.run(`node-rm ${host.name}`, removeNode(host.id, { isCleaned, deleted: new Set() }), (state) => {
+      this.#giveUp(state, host);
+      host.leave();
+      for (const container of [...host.engine.containers.values()]) host.engine.remove(container);
     });
   };
 
@@ -165,10 +208,14 @@ export class DataOperator {
     return await this.run(`promote ${name}`, promoteVolumeReplica(id, this.worldOf, isPrimaryGone));
   };
 
-  readonly #forget: Action = (volume) => this.forget(volume);
+  readonly #forget: Action = (volume, host) => this.forget(volume, this.#chance.happens(0.3) ? host : undefined);
 
-  forget({ id, name }: Volume): Promise<boolean> {
-    return this.run(`forget ${name}`, forgetData({ ref: id, isConnected: this.#isConnected }));
+  forget(volume: Volume, host: Host | undefined): Promise<boolean> {
+    const companions = host === undefined ? [] : volumesToSwitch(this.#input.cluster.state, volume, host.id);
+    const input = { ref: volume.id, node: host?.name, companions, isConnected: this.#isConnected };
+    return this.run(`forget ${volume.name} on ${host?.name ?? "any node"}`, forgetData(input), () => {
+      for (const { name } of companions) this.#input.checks.userChose(name);
+    });
   }
 
   readonly use = ({ id, name, replacedIn }: Volume, host: Host): Promise<boolean> => {
@@ -201,8 +248,10 @@ export class DataOperator {
     }
   };
 
-  readonly #restore: Action = ({ id, name }, host) => {
-    const node = this.#chance.happens(0.3) ? host.name : undefined;
+  readonly #restore: Action = (volume, host) => this.restore(volume, this.#chance.happens(0.3) ? host : undefined);
+
+  readonly restore = ({ id, name }: Volume, host: Host | undefined): Promise<boolean> => {
+    const node = host?.name;
     const input = { ref: id, snapshot: "latest", node, worldOf: this.worldOf, isConnected: this.#isConnected };
     return this.run(`restore ${name} on ${node ?? "its node"}`, restoreVolume(input), () =>
       this.#input.checks.userAllowedBackupsOf(name),
@@ -215,9 +264,9 @@ export class DataOperator {
   /** `volume prune` names what `volume ls` lists as old copies and as replaced data. */
   readonly #prune: Action = ({ id, name, replacedIn }) =>
     this.run(`prune ${name}`, replacedIn === undefined ? removeStaleData(id) : removeVolume(id, true), (state) => {
-      const { nodeIds = [], old = [] } = state.volumePin.get(id) ?? {};
+      const { old = [] } = state.volumePin.get(id) ?? {};
       for (const host of this.#input.cluster.nodes)
-        if ((replacedIn === undefined ? old : nodeIds).includes(host.id)) this.#input.checks.userNamed(host, name);
+        if (replacedIn !== undefined || old.includes(host.id)) this.#input.checks.userNamed(host, name);
     });
 
   readonly #removeStack: Action = ({ stack }) => {
@@ -249,6 +298,15 @@ export class DataOperator {
     cluster.simulation.journal.write("fault", `${host.name} has no space for new data`);
     model.fullHosts.add(host);
     cluster.simulation.scheduler.after(this.#chance.exponential(60_000), undefined, () => model.fullHosts.delete(host));
+  };
+
+  readonly #failReads: Action = (_, host) => {
+    const { model, cluster } = this.#input;
+    cluster.simulation.journal.write("fault", `the disk of ${host.name} has read errors`);
+    model.failingHosts.add(host);
+    cluster.simulation.scheduler.after(this.#chance.exponential(60_000), undefined, () =>
+      model.failingHosts.delete(host),
+    );
   };
 
   readonly #restoreCoordinator: Action = async () => {

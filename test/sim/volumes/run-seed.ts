@@ -3,8 +3,6 @@
 
 import { commandContextFactory } from "../../../src/coordinator/backend.ts";
 import { createVolumeControllers } from "../../../src/coordinator/volumes/volume-controllers.ts";
-import { updateNode } from "../../../src/core/commands/nodes.ts";
-import { startService } from "../../../src/core/commands/stop-start.ts";
 import type { StackSpec } from "../../../src/core/model/service-spec.ts";
 import { parseStagingName } from "../../../src/core/model/staging-volume.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
@@ -18,10 +16,13 @@ import { UntrustedClients } from "../workload/untrusted-clients.ts";
 import { Cluster } from "../world/cluster.ts";
 import { DataChecks } from "./data-checks.ts";
 import { DataOperator } from "./data-operator.ts";
+import { AdviceFollower } from "./follow-advice.ts";
 import { SimVolumeClients } from "./volume-clients.ts";
 import { VolumeModel } from "./volume-model.ts";
 
-const FAULT_PHASE_MS = 300_000;
+const FAULT_PHASE_MS = 240_000;
+/** Every tenth run is long enough for `auto_promote` to act on a node that nobody has confirmed dead. */
+const LONG_FAULT_PHASE_MS = 480_000;
 const RECOVERY_DEADLINE_MS = 400_000;
 const RECOVERY_STEP_MS = 10_000;
 const CHECK_INTERVAL_MS = 5_000;
@@ -31,18 +32,20 @@ const DATA_FAULTS =
 
 export function runVolumeSeed(options: RunOptions): RunResult {
   const run = new VolumeRun(options);
-  run.runWithFaults(options.stormMs ?? FAULT_PHASE_MS);
+  run.runWithFaults(options.stormMs ?? (options.seed % 10 === 0 ? LONG_FAULT_PHASE_MS : FAULT_PHASE_MS));
   run.runRecovery();
   return run.result(options.seed);
 }
 
-/** A database with one or two volumes, which may have a second copy and backups. */
+/** A database with one or two volumes, which may have a second copy and backups. It may sleep when idle. */
 function randomStack(name: string, chance: SeededRandom): StackSpec {
   const service = serviceOf(name, "db", { replicas: 1, volume: `${name}_data` });
   const { container } = service.template;
   const second = container.mounts.map((mount) => ({ ...mount, volume: `${name}_logs`, target: "/logs" }));
   const mounts = [...container.mounts, ...(chance.happens(0.3) ? second : [])];
-  const stack = stackOf(name, [{ ...service, template: { ...service.template, container: { ...container, mounts } } }]);
+  const template = { ...service.template, container: { ...container, mounts } };
+  const sleep = chance.happens(0.3) && { scale: { min: 0, idleMs: 30_000, ports: [5432] } };
+  const stack = stackOf(name, [{ ...service, template, ...sleep }]);
   const copy = { everyMs: 60_000, ...(chance.happens(0.4) && { promoteMs: 3_600_000 }) };
   const backup = {
     repository: "s3:https://s3.test/backups",
@@ -131,29 +134,14 @@ class VolumeRun {
     const { simulation } = this.#cluster;
     this.#faults.stop();
     this.#model.fullHosts.clear();
+    this.#model.failingHosts.clear();
+    const user = new AdviceFollower(this.#cluster, this.#operator);
     const deadlineMs = simulation.nowMs + RECOVERY_DEADLINE_MS;
     while (this.#run(RECOVERY_STEP_MS)) {
       const unmet = this.#unmetCondition();
       if (unmet === undefined) return;
       if (simulation.nowMs > deadlineMs) return this.#findings.report("D4", unmet);
-      void this.#followAdvice();
-    }
-  }
-
-  /** Activates the nodes and starts the services. For data that is gone or in conflict, uses the best copy that is left. */
-  async #followAdvice(): Promise<void> {
-    const { state, nodes } = this.#cluster;
-    const operator = this.#operator;
-    for (const { id, name } of state.node.values())
-      void operator.run(`active ${name}`, updateNode({ ref: id, patch: { availability: "active" } }));
-    for (const { id, name, stopped } of state.service.values())
-      if (stopped !== undefined) void operator.run(`start ${name}`, startService({ ref: id }));
-    for (const volume of state.volume.values()) {
-      const pin = state.volumePin.get(volume.id);
-      if (volume.replacedIn !== undefined || (pin?.conflict === undefined && pin?.isMissing === undefined)) continue;
-      let isSolved = pin.conflict === undefined && (await operator.promote(volume));
-      for (const host of nodes) isSolved ||= await operator.use(volume, host);
-      if (!isSolved) await operator.forget(volume);
+      void user.act();
     }
   }
 
@@ -161,7 +149,9 @@ class VolumeRun {
     const { state, nodes, machine } = this.#cluster;
     if (machine.running === undefined) return "no coordinator runs";
     if (state.volumeTransfer.size > 0) return "a transfer has neither finished nor ended";
-    if (state.volumeDeletion.size > 0) return "a deletion has not finished";
+    const deletions = [...state.volumeDeletion.values()].flatMap(({ copies }) => copies);
+    const members = nodes.filter(({ isSupervised }) => isSupervised);
+    if (deletions.some(({ nodeId }) => members.some(({ id }) => id === nodeId))) return "a deletion has not finished";
     for (const { id, name } of state.service.values()) {
       const tasks = [...state.task.values()].filter(
         ({ serviceId, desired }) => serviceId === id && desired === "running",
@@ -169,7 +159,7 @@ class VolumeRun {
       if (!tasks.some((task) => state.taskStatus.get(task.id)?.state === "running"))
         return `${name} does not run: ${tasks.map((task) => task.waiting ?? state.taskStatus.get(task.id)?.reason).join("; ")}`;
     }
-    for (const host of nodes) {
+    for (const host of members) {
       const staging = [...this.#model.diskOf(host).entries.keys()].find(parseStagingName);
       if (staging !== undefined) return `${staging} is left on ${host.name}`;
     }
@@ -186,7 +176,7 @@ class VolumeRun {
       simulatedMs: simulation.nowMs,
       events: simulation.scheduler.count,
       faults: this.#faults.kinds.map(({ name }) => name),
-      matrix: this.#operator.accepted,
+      matrix: new Map([...this.#operator.accepted, ...this.#checks.eventCounts]),
       leased: { handovers: 0, fences: 0, frozen: 0 },
       lines: simulation.journal.lines,
     };

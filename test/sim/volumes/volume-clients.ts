@@ -67,7 +67,7 @@ export class SimVolumeClients implements VolumeClients {
         if (isLast && disk.inUse.has(name)) throw new DavitError("conflict", `a container uses ${name}`);
         return dataOf(disk, name);
       });
-      await this.#stage(to, stagingName("incoming", id), writes);
+      await this.#stage(to, stagingName("incoming", id), writes, from);
     },
     discard: async (node, { id }) => {
       if (!this.#uploads.has(stagingName("incoming", id))) await this.#discard(node, stagingName("incoming", id));
@@ -85,7 +85,7 @@ export class SimVolumeClients implements VolumeClients {
       const writes = await this.#call(from, undefined, (disk) => dataOf(disk, name));
       const present = await this.#call(to, undefined, (disk) => disk.writesOf(staging) ?? disk.writesOf(name));
       if (present?.join() === writes.join()) return false;
-      await this.#stage(to, staging, writes);
+      await this.#stage(to, staging, writes, from);
       return true;
     },
     pause: (from, volumes) =>
@@ -106,6 +106,7 @@ export class SimVolumeClients implements VolumeClients {
     create: ({ node }) => this.#call(node, undefined, () => undefined),
     backUp: ({ node, name }, { keep, refuseIfEmpty }) =>
       this.#call(node, `back up ${name}`, (disk) => {
+        this.#checkReadable(node);
         const writes = dataOf(disk, name);
         if (refuseIfEmpty && writes.length === 0) throw new DavitError("conflict", `${name} is empty`);
         const snapshot = {
@@ -154,8 +155,9 @@ export class SimVolumeClients implements VolumeClients {
   }
 
   /** Fills a staging volume in two steps, so that a failure can leave a part of the data. */
-  async #stage(node: Node, staging: string, writes: readonly string[]): Promise<void> {
+  async #stage(node: Node, staging: string, writes: readonly string[], source?: Node): Promise<void> {
     for (const part of [writes.slice(0, writes.length / 2), writes]) {
+      if (source !== undefined && part === writes) this.#checkReadable(source);
       await this.#sleep(COPY_MS / 2);
       await this.#call(node, `stage ${part.length} writes in ${staging}`, (disk, host) => {
         this.#checkSpace(host);
@@ -171,6 +173,12 @@ export class SimVolumeClients implements VolumeClients {
   #checkSpace(host: Host): void {
     if (this.#model.fullHosts.has(host))
       throw new DavitError("conflict", "No space left on device", { kind: "no_space" });
+  }
+
+  #checkReadable({ address }: Node): void {
+    const host = this.#cluster.hosts.get(address.host);
+    if (host !== undefined && this.#model.failingHosts.has(host) && host.chance.happens(0.6))
+      throw new DavitError("conflict", "Input/output error");
   }
 
   #discard(node: Node, staging: string): Promise<void> {

@@ -19,6 +19,8 @@ export class VolumeModel extends BaseObserver {
   readonly snapshots = new Map<string, SimSnapshot[]>();
   /** The hosts on which staging new data fails for lack of space. */
   readonly fullHosts = new Set<Host>();
+  /** The hosts on which most copies and backups end with a read error. */
+  readonly failingHosts = new Set<Host>();
   /** The time until which the containers of a volume are paused, keyed by host and volume. */
   readonly pausedUntilMs = new Map<string, number>();
   onWrite: (volume: string, write: string) => void = () => {};

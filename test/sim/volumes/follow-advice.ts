@@ -1,0 +1,68 @@
+// Acts as a user who reads davit's hints and runs the commands that they name, best first. If a service stays down, the
+// hints do not lead out of its state.
+
+import { taskDataHint } from "../../../src/api/data-hint.ts";
+import { volumeView } from "../../../src/api/volumes/volume-views.ts";
+import { updateNode } from "../../../src/core/commands/nodes.ts";
+import { startService } from "../../../src/core/commands/stop-start.ts";
+import { volumeProblems } from "../../../src/core/problems/volumes.ts";
+import type { Cluster } from "../world/cluster.ts";
+import type { Host } from "../world/host.ts";
+import type { DataOperator } from "./data-operator.ts";
+
+const COMMAND = /davit (?:volume (promote|restore|use|forget) ([\w.-]*\w)(?: --node (\w+))?|node confirm-dead (\w+))/g;
+/** A command that davit has accepted this often has not helped, so the user goes on to the next one. */
+const MAX_REPEATS = 2;
+
+export class AdviceFollower {
+  readonly #cluster: Cluster;
+  readonly #operator: DataOperator;
+  readonly #acceptedCounts = new Map<string, number>();
+
+  constructor(cluster: Cluster, operator: DataOperator) {
+    this.#cluster = cluster;
+    this.#operator = operator;
+  }
+
+  /** Activates the nodes, starts the services, and runs one command for each hint. */
+  async act(): Promise<void> {
+    const { state, nodes, running } = this.#cluster;
+    if (running === undefined) return;
+    for (const { id, name } of nodes.filter((host) => host.isSupervised))
+      void this.#operator.run(`active ${name}`, updateNode({ ref: id, patch: { availability: "active" } }));
+    for (const { id, name } of state.service.values())
+      void this.#operator.run(`start ${name}`, startService({ ref: id }));
+    for (const id of state.service.keys()) {
+      const task = [...state.task.values()].findLast((one) => one.serviceId === id && one.desired === "running");
+      await this.#follow(taskDataHint(this.#operator.worldOf(state), 0, task) ?? "");
+    }
+    for (const volume of state.volume.values()) {
+      const problems = volumeProblems(volumeView(state, volume), () => 0);
+      await this.#follow(problems.find(({ kind }) => kind === "volume_on_hold")?.remedy ?? "");
+    }
+  }
+
+  async #follow(hint: string): Promise<void> {
+    const { nodes } = this.#cluster;
+    for (const [, verb, name, node, deadNode] of hint.matchAll(COMMAND)) {
+      const named = node ?? deadNode;
+      for (const host of named === "NODE" ? nodes : [nodes.find((one) => one.name === named)]) {
+        const key = `${verb} ${name} ${host?.name}`;
+        const count = this.#acceptedCounts.get(key) ?? 0;
+        if (count >= MAX_REPEATS || !(await this.#run(verb, name, host))) continue;
+        this.#acceptedCounts.set(key, count + 1);
+        return;
+      }
+    }
+  }
+
+  async #run(verb: string | undefined, name: string | undefined, host: Host | undefined): Promise<boolean> {
+    const operator = this.#operator;
+    const volume = [...this.#cluster.state.volume.values()].find((one) => one.name === name);
+    if (volume === undefined) return host?.isSupervised === false && (await operator.confirmDead(host));
+    if (verb === "promote") return await operator.promote(volume);
+    if (verb === "restore") return await operator.restore(volume, host);
+    if (verb === "forget") return await operator.forget(volume, host);
+    return host !== undefined && (await operator.use(volume, host));
+  }
+}
