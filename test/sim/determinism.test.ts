@@ -4,6 +4,7 @@
 import { describe, expect, test } from "vitest";
 import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { runSeed } from "./run-seed.ts";
 import { Cluster } from "./world/cluster.ts";
 
 /** Runs three replicas on three nodes, then powers off one node. */
@@ -35,5 +36,12 @@ describe("a simulated cluster", () => {
     expect(second.journal.hash).toBe(first.journal.hash);
     expect(second.scheduler.count).toBe(first.scheduler.count);
     expect(lostNode("2").simulation.journal.hash).not.toBe(first.journal.hash);
+  });
+
+  test("a simulation of volumes repeats exactly with the same seed, and differs with another seed", () => {
+    const hashOf = (seed: number): string => runSeed({ seed, isAboutVolumes: true, stormMs: 90_000 }).hash;
+    const first = hashOf(1);
+    expect(hashOf(1)).toBe(first);
+    expect(hashOf(2)).not.toBe(first);
   });
 });
