@@ -207,7 +207,7 @@ export async function writeAuditEntry(
   message: string,
 ): Promise<void> {
   const audit = [auditEntry({ actor: actor.name, action, subject, outcome: "ok", message })];
-  await deps.backend.mutate(() => ({ changes: [], guards: [], events: [], audit, result: undefined }));
+  await deps.backend.mutate(() => ({ changes: [], preconditions: [], events: [], audit, result: undefined }));
 }
 
 function jsonResponse(text: string, etag: string | undefined, status: number): Response {

@@ -39,7 +39,7 @@ function hintForVolume(world: World, nowMs: number, volume: Volume): string | un
   const { id, name } = volume;
   const hold = volumeHold(state, volume);
   if (hold !== undefined) return hold.hint;
-  const { nodeIds = [], old = [], isMissing } = state.volumePin.get(id) ?? {};
+  const { nodeIds = [], staleNodeIds = [], isMissing } = state.volumePin.get(id) ?? {};
   const view = volumeView(state, volume);
   const ageMsOf = (time: string): number => nowMs - Date.parse(time);
   const hints = nodeIds.map((nodeId) =>
@@ -47,7 +47,7 @@ function hintForVolume(world: World, nowMs: number, volume: Volume): string | un
   );
   if (hints.length > 0 && !hints.includes(undefined)) return hints[0];
   if (isMissing === true) return recoveryAdvice(view, ageMsOf, view.nodes[0]);
-  if (nodeIds.length > 0 || !isOnEveryUsableNode(world, old)) return undefined;
+  if (nodeIds.length > 0 || !isOnEveryUsableNode(world, staleNodeIds)) return undefined;
   const promote = view.copy?.at === undefined ? "" : `davit volume promote ${name} (from the second copy) or `;
   return `run ${promote}davit volume use ${name} --node NODE (from the old copy on that node). To start with an empty volume, add a node`;
 }

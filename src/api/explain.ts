@@ -18,8 +18,8 @@ export function explainView(world: World, nowMs: number, service: Service): Serv
   const isGlobal = service.mode.kind === "global" || service.mode.kind === "global-job";
   const eligibleNodes = nodes.filter(({ takes }) => takes).map(({ node }) => node.name);
   const summary =
-    checkedTask?.waiting !== undefined
-      ? `${task} waits: ${checkedTask.waiting}`
+    checkedTask?.waitReason !== undefined
+      ? `${task} waits: ${checkedTask.waitReason}`
       : eligibleNodes.length === 0
         ? `no node can run another task of ${service.name} now`
         : isGlobal

@@ -31,7 +31,13 @@ export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> 
   return {
     "GET /v1/images": () => sortedViews([...backend.world().state.image.values()]),
     "GET /v1/image-checks": ({ query }) => checkImages(backend, query.stack),
-    "GET /v1/stacks/{name}/unmounted-volumes": ({ params }) => unmountedVolumes(backend, params.name),
+    "GET /v1/stacks/{name}/unmounted-volumes": ({ params }) => {
+      if ([...backend.world().state.service.values()].some(({ stack }) => stack === params.name))
+        return unmountedVolumes(backend, params.name);
+      throw new DavitError("not_found", `there is no stack '${params.name}'`, {
+        hint: "list the stacks: davit stack ls",
+      });
+    },
     "POST /v1/image-uploads": ({ body, actor }) => {
       requireStackAccess(deps, actor, "image.push", body.stack);
       return blobs.findMissing(body.digests, backend.nowMs());

@@ -115,7 +115,7 @@ function ingressRouteViews(state: State): readonly IngressRouteView[] {
         port,
         tls: typeof tls === "string" ? tls : `certificate ${tls.certificate}`,
         ...optionalField("certificate", name === undefined ? undefined : certificateState(certificate)),
-        ...optionalField("trouble", certificate?.trouble),
+        ...optionalField("trouble", certificate?.lastError),
         options: Object.keys(optionsOf(route)).sort(),
         maintenance: service.maintenance === true,
       };
@@ -136,7 +136,7 @@ export function certificateViews({ backend }: ApiDependencies): readonly Certifi
  * `jitterOf` must be the function that renewal planning uses, so that the view shows the same renewal time.
  */
 function certificateView(record: Certificate, jitterOf: (name: string) => number): CertificateView {
-  const { id, source, hosts, issuer, notBeforeMs, notAfterMs, trouble: lastError, nextTryAtMs, index } = record;
+  const { id, source, hosts, issuer, notBeforeMs, notAfterMs, lastError, nextTryAtMs, index } = record;
   const renewsAtMs =
     source === "own" || notBeforeMs === undefined || notAfterMs === undefined
       ? undefined
@@ -159,5 +159,5 @@ function certificateView(record: Certificate, jitterOf: (name: string) => number
 /** A certificate that has been issued (`sealedPem`, its encrypted PEM) is `valid`, even if its renewal is failing. */
 function certificateState(record: Certificate | undefined): CertificateView["state"] {
   if (record?.sealedPem !== undefined) return "valid";
-  return record?.trouble === undefined ? "waiting" : "failing";
+  return record?.lastError === undefined ? "waiting" : "failing";
 }

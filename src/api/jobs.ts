@@ -182,7 +182,7 @@ function isAutomaticRun({ cause }: JobRun): boolean {
 
 /**
  * Whether a manual request or a deploy needs a run that the control loop has not created yet. `requested` counts manual
- * requests; `made` identifies the last deployment that started a run.
+ * requests; `deploymentKey` identifies the last deployment that started a run.
  */
 function isRunPending(world: World, service: Service): boolean {
   const { state } = world;
@@ -191,7 +191,7 @@ function isRunPending(world: World, service: Service): boolean {
   const jobState = state.job.get(service.id);
   if ((service.job?.requested ?? 0) > (jobState?.requested ?? 0)) return true;
   const runsAtDeploy = spec?.schedule === undefined && spec?.after.length === 0 && service.job?.suspended !== true;
-  return runsAtDeploy && jobState?.made !== deploymentKey(service, version);
+  return runsAtDeploy && jobState?.deploymentKey !== deploymentKey(service, version);
 }
 
 function activeRunProgress(
@@ -201,14 +201,14 @@ function activeRunProgress(
   completedText: string,
 ): Pick<JobProgress, "state" | "done" | "ok" | "message"> {
   const liveTasks = tasks.filter((task) => task.run === run.number && task.desired === "running");
-  const unscheduledTask = liveTasks.find((task) => task.nodeId === undefined && task.waiting !== undefined);
+  const unscheduledTask = liveTasks.find((task) => task.nodeId === undefined && task.waitReason !== undefined);
   const hasPlacedTask = liveTasks.some((task) => task.nodeId !== undefined);
   if (unscheduledTask !== undefined && !hasPlacedTask)
     return {
       state: "unplaceable",
       done: true,
       ok: false,
-      message: `${taskName(unscheduledTask, world.state)}: ${unscheduledTask.waiting}`,
+      message: `${taskName(unscheduledTask, world.state)}: ${unscheduledTask.waitReason}`,
     };
   const taskWithReason = liveTasks.find((task) => (world.state.taskStatus.get(task.id)?.reason ?? "") !== "");
   const reason = taskWithReason === undefined ? "" : world.state.taskStatus.get(taskWithReason.id)?.reason;

@@ -211,8 +211,7 @@ function tasksByNode(world: World, nodes: readonly Node[]): ReadonlyMap<string |
 
 /**
  * Builds the view of one node. `tasks` are the tasks that should run on it. The fields `engineTrouble` and
- * `networkTrouble` hold error messages. `unseenSince` is when a lost node was last seen. `world.leaving` holds the
- * nodes whose hosts are shutting down.
+ * `networkTrouble` hold error messages. `unseenSince` is when a lost node was last seen.
  */
 function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonly Task[]): NodeView {
   const status = world.state.nodeStatus.get(node.id);
@@ -238,14 +237,14 @@ function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonl
     presence: presenceOf(world, node),
     message: withConditions(
       conditions,
-      statusMessage(contact, status?.networkTrouble, world.leaving?.has(node.id) === true),
+      statusMessage(contact, status?.networkError, world.shuttingDown?.has(node.id) === true),
     ),
     ...optionalField("conditions", conditions.length === 0 ? undefined : conditions),
     ...optionalField("engineTrouble", engineError),
     ...(contact.needsUpgrade ? { needsUpgrade: true as const } : {}),
     ...optionalField("refusal", contact.refusal),
     routesStale,
-    ...optionalField("unseenSince", status?.unseenSinceMs === undefined ? undefined : iso(status.unseenSinceMs)),
+    ...optionalField("unseenSince", status?.lastSeenAtMs === undefined ? undefined : iso(status.lastSeenAtMs)),
     labels: node.labels,
     engineLabels: status?.engineLabels ?? {},
     platform: status?.platform ?? { os: "", arch: "" },
@@ -262,7 +261,7 @@ function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonl
     resources: withGenericResources(status?.resources ?? NO_RESOURCES, node.generic),
     ...optionalField("genericIds", genericResourceIds(node.generic)),
     reservedByTasks: reservations.reduce(addResources, NO_RESOURCES),
-    ...optionalField("measured", world.measured.get(node.id)),
+    ...optionalField("measured", world.metrics.get(node.id)),
     tasks: tasks.length,
     joinedAt: iso(node.joinedAtMs),
   };
@@ -301,9 +300,9 @@ function genericResourceIds(configured: Node["generic"] = {}): NodeView["generic
 function statusMessage(
   { message, routesBehindMs }: NodeContact,
   networkError: string | undefined,
-  isLeaving: boolean,
+  isShuttingDown: boolean,
 ): string {
-  if (isLeaving) return message === "" ? "its host is shutting down" : `its host was shut down: ${message}`;
+  if (isShuttingDown) return message === "" ? "its host is shutting down" : `its host was shut down: ${message}`;
   if (message !== "") return message;
   const stale =
     routesBehindMs > DEREGISTRATION_TIMEOUT_MS
@@ -347,8 +346,8 @@ function joiningHostView({ address, name, startedAtMs, steps }: JoiningHost): Jo
 }
 
 /**
- * Builds the view of a removed node. `message` is the error of the last attempt to clean up the host. `cleanup.givenUp`
- * is the reason why the cleanup was abandoned.
+ * Builds the view of a removed node. `message` is the error of the last attempt to clean up the host.
+ * `cleanup.abortReason` is the reason why the cleanup was abandoned.
  */
 function removedNodeView(state: State, removed: RemovedNode, message: string): RemovedNodeView {
   const { id, name, address, removedAtMs, cleanup } = removed;
@@ -360,8 +359,8 @@ function removedNodeView(state: State, removed: RemovedNode, message: string): R
     name,
     address: formatAddress(address),
     removedAt: iso(removedAtMs),
-    state: cleanup === undefined ? "clean" : cleanup.givenUp === undefined ? "cleaning" : "given_up",
-    message: cleanup === undefined ? "" : (cleanup.givenUp ?? message),
+    state: cleanup === undefined ? "clean" : cleanup.abortReason === undefined ? "cleaning" : "given_up",
+    message: cleanup === undefined ? "" : (cleanup.abortReason ?? message),
     volumes: volumes.map((volume) => volume.name).sort(),
   };
 }

@@ -77,10 +77,10 @@ function preparationOf(world: World, serviceId: string): Preparation {
   if (run !== undefined && run.state !== "running") return { kind: "failed", reason: run.message };
   const task = [...state.task.values()].find((one) => one.serviceId === serviceId && one.desired === "running");
   if (task === undefined) return { kind: "waiting" };
-  if (task.waiting !== undefined) {
+  if (task.waitReason !== undefined) {
     const oldNodes = nodesWithoutOneOffs(state).map(({ name }) => name);
     const upgradeHint = oldNodes.length === 0 ? "" : `; ${oldNodes.join(", ")} can run it only after davit upgrade`;
-    return { kind: "failed", reason: `no node can run it: ${task.waiting}${upgradeHint}` };
+    return { kind: "failed", reason: `no node can run it: ${task.waitReason}${upgradeHint}` };
   }
   const status = state.taskStatus.get(task.id);
   if (status?.state === "ready" && !isOnLostNode(world, task)) return { kind: "ready", task };

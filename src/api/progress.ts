@@ -134,11 +134,9 @@ function deferredRemovalMessage(count: number): string {
     : `${count} tasks on nodes that cannot be reached are removed when these are back`;
 }
 
-/**
- * Whether the task is being stopped. It is first removed from load balancing (`withdrawal`), then its agent stops it.
- */
+/** Whether the task is being stopped. It is first removed from load balancing, then its agent stops it. */
 function isStopping(task: Task): boolean {
-  return task.desired !== "running" || task.withdrawal !== undefined;
+  return task.desired !== "running" || task.deregistration !== undefined;
 }
 
 /** Whether the task's container may still exist. */
@@ -221,13 +219,10 @@ function pausedOutcome({ service }: ServiceSummary, rollout: Rollout): Outcome |
   return { state: "paused", done: true, ok: false, message: rollout.message };
 }
 
-/**
- * Whether a paused rollout has a pending resume request. `service.asked` holds the user's requests, `rollout.answered`
- * counts the handled requests, and `byHand` marks a manual pause.
- */
-function isResumePending({ asked: requests }: Service, rollout: Rollout): boolean {
+/** Whether a paused rollout has a pending resume request. */
+function isResumePending({ rolloutRequest: requests }: Service, rollout: Rollout): boolean {
   if (requests?.paused === true) return false;
-  return rollout.paused?.byHand === true || (requests?.resumes ?? 0) > (rollout.answered?.resumes ?? 0);
+  return rollout.paused?.isManual === true || (requests?.resumes ?? 0) > (rollout.handledRequests?.resumes ?? 0);
 }
 
 /**
@@ -240,7 +235,7 @@ function sideBySideOutcome(
   rollout: Rollout,
   waitMonitor: boolean,
 ): Outcome | undefined {
-  const isPromotionPending = (service.asked?.promotions ?? 0) > (rollout.answered?.promotions ?? 0);
+  const isPromotionPending = (service.rolloutRequest?.promotions ?? 0) > (rollout.handledRequests?.promotions ?? 0);
   if (rollout.state === "switched")
     return { state: "switched", done: !waitMonitor && !isPromotionPending, ok: true, message: rollout.message };
   if (rollout.state !== "trial" || rollout.healthySinceMs === undefined) return undefined;
@@ -316,13 +311,14 @@ function placementFailureMessage(world: World, summary: ServiceSummary): string 
   const live = summary.live.filter((task) => !isAboutToBeReplaced(world, summary, task));
   const unplacedTask = live.find(
     (candidate) =>
-      candidate.nodeId === undefined && candidate.waiting !== undefined && !waitsForPredecessor(world, candidate),
+      candidate.nodeId === undefined && candidate.waitReason !== undefined && !waitsForPredecessor(world, candidate),
   );
   const lostTask = live.find(
-    (candidate) => candidate.nodeId !== undefined && candidate.waiting !== undefined && isOnLostNode(world, candidate),
+    (candidate) =>
+      candidate.nodeId !== undefined && candidate.waitReason !== undefined && isOnLostNode(world, candidate),
   );
   const blockedTask = unplacedTask ?? lostTask;
-  return blockedTask === undefined ? undefined : `${taskName(blockedTask, world.state)}: ${blockedTask.waiting}`;
+  return blockedTask === undefined ? undefined : `${taskName(blockedTask, world.state)}: ${blockedTask.waitReason}`;
 }
 
 /**

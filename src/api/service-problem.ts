@@ -64,7 +64,8 @@ const RULES: readonly Rule[] = [
     hint: "bring the node back. If it is gone for good, confirm that it is dead",
   },
   {
-    applies: ({ nodeId, waiting, waitsFor }) => nodeId === undefined && waiting !== undefined && waitsFor === undefined,
+    applies: ({ nodeId, waitReason, waitsFor }) =>
+      nodeId === undefined && waitReason !== undefined && waitsFor === undefined,
     cause: "placement",
     hint: PLACEMENT_HINT,
   },
@@ -136,8 +137,12 @@ export function serviceProblem(
   const blockedReplacement = problemTasks.map((task) => replacementProblem(world, task)).find(Boolean);
   if (blockedReplacement !== undefined) return blockedReplacement;
   const blockedTask = problemTasks.find(({ waitsFor }) => waitsFor === "service");
-  if (blockedTask?.waiting !== undefined && hasFailedDependency(world, nowMs, service))
-    return { cause: "dependency", reason: blockedTask.waiting, hint: "repair the service or job that it depends on" };
+  if (blockedTask?.waitReason !== undefined && hasFailedDependency(world, nowMs, service))
+    return {
+      cause: "dependency",
+      reason: blockedTask.waitReason,
+      hint: "repair the service or job that it depends on",
+    };
   return isUpdateHalted
     ? { cause: "update_paused", reason: rollout.message, hint: "resume the update, or roll back" }
     : undefined;
@@ -198,8 +203,8 @@ function isInCrashLoop(status: TaskStatus | undefined, nowMs: number): boolean {
 }
 
 /**
- * Returns the problem of a service without tasks that is global or scaled to zero while idle (`asleep` is 0), if no
- * node could run its first task.
+ * Returns the problem of a service without tasks that is global or scaled to zero while idle, if no node could run its
+ * first task.
  */
 export function firstTaskProblem(
   world: World,
@@ -207,8 +212,8 @@ export function firstTaskProblem(
   service: Service,
   usage: () => ClusterUsage,
 ): ServiceView["problem"] {
-  const { mode, asleep } = service;
-  const wantsTask = mode.kind === "global" || (mode.kind === "replicated" && mode.replicas > 0 && asleep === 0);
+  const { mode, idleReplicas } = service;
+  const wantsTask = mode.kind === "global" || (mode.kind === "replicated" && mode.replicas > 0 && idleReplicas === 0);
   if (!wantsTask || service.stopped === true) return undefined;
   const version = currentVersion(world.state, service);
   const reason = firstTaskObstacle(world, usage(), nowMs, { service, version });

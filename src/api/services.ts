@@ -154,7 +154,7 @@ function tasksOf(world: World, serviceId: string): readonly Task[] {
 export type ServiceSummary = {
   readonly service: Service;
   readonly version: ServiceVersion;
-  /** The tasks that should run and are not being removed from load balancing (`withdrawal`). */
+  /** The tasks that should run and are not being removed from load balancing. */
   readonly live: readonly Task[];
   /**
    * The live tasks that count as the service's replicas. While two versions run side by side, only the tasks of the
@@ -175,7 +175,7 @@ export function tasksByService(world: World): ReadonlyMap<string, readonly Task[
 /** Classifies a service's tasks as live, serving and healthy, and computes the desired count. */
 export function summarizeService(world: World, service: Service, tasks: readonly Task[]): ServiceSummary {
   const version = currentVersion(world.state, service);
-  const live = tasks.filter((task) => task.desired === "running" && task.withdrawal === undefined);
+  const live = tasks.filter((task) => task.desired === "running" && task.deregistration === undefined);
   const serving = live.filter((task) => isServing(world.state, service, version, task));
   const healthy = isJobMode(service.mode) ? serving : serving.filter((task) => isHealthy(world, task));
   const isEmpty =
@@ -276,9 +276,9 @@ export function serviceView(
     ports: version.spec.template.ports,
     ...optionalField("updateStatus", updateStatus),
     ...optionalField("rolloutState", rollout?.state),
-    ...(service.asleep === undefined ? {} : { asleep: true as const }),
+    ...(service.idleReplicas === undefined ? {} : { asleep: true as const }),
     ...optionalField("stopped", service.stopped),
-    waiting: uniqueByFrequency(live.flatMap((task) => (task.waiting === undefined ? [] : [task.waiting]))),
+    waiting: uniqueByFrequency(live.flatMap((task) => (task.waitReason === undefined ? [] : [task.waitReason]))),
     ...optionalField("problem", problem),
     ...(service.maintenance === true ? { maintenance: true as const } : {}),
     createdAt: iso(service.createdAtMs),

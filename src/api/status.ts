@@ -50,7 +50,7 @@ export function clusterViews(deps: ApiDependencies): ClusterViews {
     controllers: deps.backend.controllers(),
     coordinatorVersion: packageJson.version,
     isFailoverSuspended: world.failoverSuspended,
-    pauseOf: (nodeId) => pauses.get(nodeId),
+    coordinatorPauseOf: (nodeId) => pauses.get(nodeId),
     serviceRecords: [...world.state.service.values()].map((service) => ({
       service,
       version: currentVersion(world.state, service),

@@ -86,7 +86,7 @@ export function taskView(world: World, task: Task): TaskView {
   const spec = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec;
   const status = state.taskStatus.get(task.id);
   const nodeId = task.nodeId ?? task.onlyNode;
-  const unseenSinceMs = task.nodeId === undefined ? undefined : state.nodeStatus.get(task.nodeId)?.unseenSinceMs;
+  const lastSeenAtMs = task.nodeId === undefined ? undefined : state.nodeStatus.get(task.nodeId)?.lastSeenAtMs;
   return {
     id: task.id,
     name: taskName(task, state),
@@ -107,7 +107,7 @@ export function taskView(world: World, task: Task): TaskView {
     ...optionalField("exitCode", status?.exitCode),
     ...optionalField("nodeId", nodeId),
     ...optionalField("node", nodeId === undefined ? undefined : state.node.get(nodeId)?.name),
-    ...optionalField("unseenSince", unseenSinceMs === undefined ? undefined : iso(unseenSinceMs)),
+    ...optionalField("unseenSince", lastSeenAtMs === undefined ? undefined : iso(lastSeenAtMs)),
     ...optionalField("address", task.address),
     hostPorts: task.hostPorts,
     ...optionalField("generic", task.generic),
@@ -137,11 +137,11 @@ function stateOf(task: Task, status: TaskStatus | undefined): TaskState {
 }
 
 /**
- * Explains the task's current state. `withdrawal` is set while the task is being removed from load balancing before it
- * stops.
+ * Explains the task's current state. `deregistration` is set while the task is being removed from load balancing before
+ * it stops.
  */
 function reasonFor(world: World, task: Task, status: TaskStatus | undefined): string {
-  if (task.waiting !== undefined) return task.waiting;
+  if (task.waitReason !== undefined) return task.waitReason;
   if (task.nodeId !== undefined && isLost(world, task.nodeId)) {
     const node = world.state.node.get(task.nodeId);
     if (node === undefined) return "its node was removed";
@@ -149,8 +149,8 @@ function reasonFor(world: World, task: Task, status: TaskStatus | undefined): st
   }
   if (isOnSilentNode(world, task))
     return `${world.state.node.get(task.nodeId ?? "")?.name} is silent, and failover is suspended`;
-  if (task.desired === "running" && task.withdrawal !== undefined) {
-    const laggingNodes = nodesBehind(world, task.withdrawal.routesGeneration);
+  if (task.desired === "running" && task.deregistration !== undefined) {
+    const laggingNodes = nodesBehind(world, task.deregistration.routesGeneration);
     if (laggingNodes.length > 0)
       return `stops once it is out of the routes of ${laggingNodes.map((node) => describeLaggingNode(world, node)).join(", ")}`;
   }
@@ -163,7 +163,7 @@ function reasonFor(world: World, task: Task, status: TaskStatus | undefined): st
 
 /** Formats a node's name with its network error, if any: "n2 (firewall: nft is not installed)". */
 function describeLaggingNode({ state }: World, { id, name }: Node): string {
-  const networkError = state.nodeStatus.get(id)?.networkTrouble;
+  const networkError = state.nodeStatus.get(id)?.networkError;
   return networkError === undefined ? name : `${name} (${networkError})`;
 }
 

@@ -53,7 +53,7 @@ export async function initializeState(input: {
   let { revision } = loaded;
   const changes = initialRecords === undefined ? [] : await initialRecords(state);
   if (changes.length > 0) {
-    const commit = { epoch: epoch.epoch, atMs: clock.nowMs(), changes, guards: [], events: [], audit: [] };
+    const commit = { epoch: epoch.epoch, atMs: clock.nowMs(), changes, preconditions: [], events: [], audit: [] };
     ({ revision } = await store.commit(commit));
     applyChanges(state, changes);
   }

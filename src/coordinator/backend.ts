@@ -38,7 +38,13 @@ export type BackendInput = {
   readonly store: Pick<Store, "events" | "audit">;
   readonly coordinator: Pick<
     Coordinator,
-    "worldOf" | "onChange" | "messageOf" | "needsUpgrade" | "refusalOf" | "pauseOf" | "routesBehindMs"
+    | "worldOf"
+    | "onChange"
+    | "statusMessageOf"
+    | "needsUpgrade"
+    | "rejectionReasonOf"
+    | "coordinatorPauseOf"
+    | "routesBehindMs"
   > &
     Partial<Pick<Coordinator, "displayedState">>;
   readonly joins: Pick<NodeJoiner, "join" | "inProgress">;
@@ -63,7 +69,7 @@ export type BackendInput = {
   readonly random: Random;
   readonly hasher: Hasher;
   readonly nextRunTime: NextRunTime;
-  readonly refusals: Pick<AuditLogController, "add" | "flush">;
+  readonly auditLog: Pick<AuditLogController, "add" | "flush">;
   readonly blobs: Backend["blobs"];
   readonly backup: Backend["backup"];
   readonly recovery: Backend["recovery"];
@@ -98,7 +104,7 @@ export function createBackend(input: BackendInput): Backend {
     nowMs: () => clock.nowMs(),
     mutate: (command) => queue.commit((state) => command(state, context())),
     dryRun: (command) => command(queue.state, context()).result,
-    auditRefusal: (entry) => input.refusals.add(entry),
+    auditRefusal: (entry) => input.auditLog.add(entry),
     onChange: (listener) => coordinator.onChange(listener),
     events: (sinceSeq, limit) => store.events(sinceSeq, limit),
     onEvents: (listener) =>
@@ -107,7 +113,7 @@ export function createBackend(input: BackendInput): Backend {
       }),
     audit: async (sinceSeq, limit) => {
       // Ignore a failed flush, so that the audit log stays readable while the disk is full.
-      await input.refusals.flush().catch(() => undefined);
+      await input.auditLog.flush().catch(() => undefined);
       return await store.audit(sinceSeq, limit);
     },
     blobs: input.blobs,
@@ -151,8 +157,8 @@ function nodeContact(input: BackendInput, id: NodeId): ReturnType<Backend["nodeC
   return {
     message: contactMessage(input, id),
     needsUpgrade: coordinator.needsUpgrade(id),
-    refusal: coordinator.refusalOf(id),
-    pause: coordinator.pauseOf(id),
+    refusal: coordinator.rejectionReasonOf(id),
+    pause: coordinator.coordinatorPauseOf(id),
     routesBehindMs: coordinator.routesBehindMs(id),
   };
 }
@@ -160,7 +166,7 @@ function nodeContact(input: BackendInput, id: NodeId): ReturnType<Backend["nodeC
 function contactMessage(input: BackendInput, id: NodeId): string {
   const { node: nodes, removedNode } = input.queue.state;
   if (removedNode.has(id)) return input.cleanupMessageOf(id);
-  const [node, message] = [nodes.get(id), input.coordinator.messageOf(id)];
+  const [node, message] = [nodes.get(id), input.coordinator.statusMessageOf(id)];
   return node === undefined || message === "" ? message : (input.addressAdviceFor(node) ?? message);
 }
 
@@ -209,7 +215,7 @@ function placedTask(input: BackendInput, id: TaskId): { readonly task: Task; rea
   if (task.nodeId === undefined) {
     throw new DavitError(
       "unavailable",
-      `cannot reach task ${id}: it has no node yet: ${task.waiting ?? "it is pending"}`,
+      `cannot reach task ${id}: it has no node yet: ${task.waitReason ?? "it is pending"}`,
       {
         hint: "see what it waits for: davit service ps",
       },

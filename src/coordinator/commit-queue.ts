@@ -13,7 +13,7 @@ import type { Precondition, Store } from "../ports/store.ts";
 export type CommitRequest = {
   readonly changes: readonly Change[];
   /** Preconditions on the records' versions. The store rejects the commit if one of them does not hold. */
-  readonly guards?: readonly Precondition[];
+  readonly preconditions?: readonly Precondition[];
   readonly events?: readonly EventDraft[];
   readonly audit?: readonly AuditDraft[];
 };
@@ -167,12 +167,12 @@ export class CommitQueue {
       return;
     }
     try {
-      const guards = storePreconditions(requests);
+      const preconditions = storePreconditions(requests);
       const committed = await this.#store.commit({
         epoch: this.#epoch,
         atMs: this.#clock.nowMs(),
         changes,
-        guards,
+        preconditions,
         events,
         audit,
       });
@@ -200,14 +200,14 @@ export class CommitQueue {
 }
 
 /**
- * Returns the preconditions (`guards`) that the store can check against the state before the batch. A precondition is
- * skipped if an earlier request in the batch changes its record, because the mutation has already seen that change.
+ * Returns the preconditions that the store can check against the state before the batch. A precondition is skipped if
+ * an earlier request in the batch changes its record, because the mutation has already seen that change.
  */
 function storePreconditions(requests: readonly CommitRequest[]): readonly Precondition[] {
   const changed = new Set<string>();
   const preconditions: Precondition[] = [];
-  for (const { guards = [], changes } of requests) {
-    preconditions.push(...guards.filter(({ kind, id }) => !changed.has(`${kind}/${id}`)));
+  for (const { preconditions: required = [], changes } of requests) {
+    preconditions.push(...required.filter(({ kind, id }) => !changed.has(`${kind}/${id}`)));
     for (const change of changes) changed.add(`${change.kind}/${change.op === "put" ? change.record.id : change.id}`);
   }
   return preconditions;

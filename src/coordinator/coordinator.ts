@@ -28,7 +28,7 @@ import { SchedulerController } from "./scheduler/scheduler-controller.ts";
 import { FunctionRuntimeController } from "./scheduler/function-runtime-controller.ts";
 import { ScaleToZeroController } from "./scheduler/scale-to-zero-controller.ts";
 import { RebalanceController } from "./scheduler/rebalance-controller.ts";
-import { LeavingNodes } from "./sessions/leaving-nodes.ts";
+import { ShuttingDownNodes } from "./sessions/shutting-down-nodes.ts";
 import { CoordinatorVotes } from "./sessions/coordinator-votes.ts";
 import type { SessionEvents } from "./sessions/node-session.ts";
 import { ReportBatcher } from "./sessions/report-batcher.ts";
@@ -76,7 +76,7 @@ export class Coordinator {
   readonly #presence: PresenceController;
   readonly #sessions: Sessions;
   readonly #votes: CoordinatorVotes;
-  readonly #leavingNodes: LeavingNodes;
+  readonly #shuttingDownNodes: ShuttingDownNodes;
   readonly #scheduler: SchedulerController;
   readonly #scaleToZero: ScaleToZeroController;
   readonly #listeners = new Set<() => void>();
@@ -92,9 +92,9 @@ export class Coordinator {
     this.#assignments = new AssignmentDocuments({ hasher, unseal: input.unseal });
     this.#routes = new RoutesDocuments(hasher, queue.state, input.unseal, log.with({ part: "routes" }));
     this.#reports = new ReportBatcher(queue, clock, log.with({ part: "observations" }));
-    this.#leavingNodes = new LeavingNodes({
+    this.#shuttingDownNodes = new ShuttingDownNodes({
       queue,
-      log: log.with({ part: "leaving" }),
+      log: log.with({ part: "shuttingDown" }),
       sendMovingCount: (id, tasks) => this.#sessions.sendMovingCount(id, tasks),
     });
     const context: ControllerContext = {
@@ -108,15 +108,15 @@ export class Coordinator {
     this.#scheduler = new SchedulerController(context, {
       random,
       nextRunTime: input.nextRunTime,
-      onIdle: () => this.#leavingNodes.sendCounts(),
+      onIdle: () => this.#shuttingDownNodes.sendCounts(),
     });
     this.#scaleToZero = new ScaleToZeroController(context);
     this.#votes = this.#createVotes();
     this.#sessions = this.#createSessions();
     this.#presence = new PresenceController(context, {
       probeThrough: (id) => this.#sessions.probeThrough(id),
-      isLeaving: (id) => this.#leavingNodes.ids.has(id),
-      isRefusing: (id) => this.refusalOf(id) !== undefined,
+      isShuttingDown: (id) => this.#shuttingDownNodes.ids.has(id),
+      isRefusing: (id) => this.rejectionReasonOf(id) !== undefined,
       onChange: () => {
         this.#lastApplied = undefined;
         this.#notifyListeners();
@@ -148,17 +148,17 @@ export class Coordinator {
 
   /**
    * Returns the planner's input: a committed state plus runtime data that is not stored, such as node presence
-   * (reachability), metrics (`measured`) and the nodes that are shutting down (`leaving`).
+   * (reachability), metrics and the nodes that are shutting down.
    */
   worldOf(state: State): World {
     return {
       state,
       presence: this.#presence.presence,
       connecting: this.#presence.connecting,
-      leaving: this.#leavingNodes.ids,
-      measured: this.#metrics,
+      shuttingDown: this.#shuttingDownNodes.ids,
+      metrics: this.#metrics,
       progress: this.#progress,
-      silentMs: this.#presence.silentMs,
+      unresponsiveMs: this.#presence.unresponsiveMs,
       failoverSuspended: this.#presence.failoverSuspended,
       routesGeneration: this.#input.queue.revision,
     };
@@ -202,19 +202,19 @@ export class Coordinator {
    * Returns the reason why a node is disconnected, or the errors about data that cannot be sent to it. Empty if there
    * is no problem.
    */
-  messageOf(id: NodeId): string {
-    if (!this.#sessions.isOpen(id)) return this.refusalOf(id) ?? this.#sessions.messageOf(id);
+  statusMessageOf(id: NodeId): string {
+    if (!this.#sessions.isOpen(id)) return this.rejectionReasonOf(id) ?? this.#sessions.connectionErrorOf(id);
     return [...this.#sessions.assignmentProblemsOf(id), ...this.#routes.problems].join("; ");
   }
 
   /** If the node refuses this coordinator, returns the reason and the command that fixes it. */
-  refusalOf(id: NodeId): string | undefined {
-    return this.#votes.refusalOf(id);
+  rejectionReasonOf(id: NodeId): string | undefined {
+    return this.#votes.rejectionReasonOf(id);
   }
 
   /** Set while the coordinator changes nothing, because too few nodes accept it. */
-  pauseOf(id: NodeId): CoordinatorPause | undefined {
-    return this.#votes.pauseOf(id);
+  coordinatorPauseOf(id: NodeId): CoordinatorPause | undefined {
+    return this.#votes.coordinatorPauseOf(id);
   }
 
   /** True if the node is disconnected because its agent version is incompatible with this coordinator. */
@@ -227,11 +227,11 @@ export class Coordinator {
     return nodesBehind(this.worldOf(this.#input.queue.state), revision).map(({ name }) => name);
   }
 
-  /** Returns the network errors that nodes have reported (`networkTrouble` in their status), keyed by node name. */
+  /** Returns the network errors that nodes have reported, keyed by node name. */
   networkErrors(): ReadonlyMap<string, string> {
     const { state } = this.#input.queue;
     const errors = [...state.node.values()].map(
-      ({ id, name }) => [name, state.nodeStatus.get(id)?.networkTrouble] as const,
+      ({ id, name }) => [name, state.nodeStatus.get(id)?.networkError] as const,
     );
     return new Map(errors.flatMap(([name, reason]) => (reason === undefined ? [] : [[name, reason] as const])));
   }
@@ -260,7 +260,7 @@ export class Coordinator {
       this.#connections.delete(id);
       this.#metrics.delete(id);
       this.#progress.delete(id);
-      this.#leavingNodes.setLeaving(id, false);
+      this.#shuttingDownNodes.setLeaving(id, false);
       onNodeRemoved(id);
     }
   }
@@ -338,10 +338,7 @@ export class Coordinator {
     });
   }
 
-  /**
-   * Returns the handlers for the agents' reports. In frames, `gone` lists removed tasks, `measured` holds the node's
-   * metrics, and `workApplied` is the applied revision of the assignments.
-   */
+  /** Returns the handlers for the agents' reports. */
   #sessionEvents(): SessionEvents {
     const { clock } = this.#input;
     return {
@@ -353,26 +350,26 @@ export class Coordinator {
         // heartbeats must count even while the disk is slow.
         return this.#presence.presence.get(id) === "lost" ? committed : Promise.resolve();
       },
-      onTaskStatuses: (id, frame) => this.#reports.addTaskStatuses(id, frame.tasks, frame.gone),
+      onTaskStatuses: (id, frame) => this.#reports.addTaskStatuses(id, frame.tasks, frame.removedTaskIds),
       onNodeFacts: (id, facts) => this.#reports.facts(id, facts),
-      onMetrics: (id, frame) => void this.#metrics.set(id, frame.measured),
+      onMetrics: (id, frame) => void this.#metrics.set(id, frame.metrics),
       onActivity: (id, frame) => this.#scaleToZero.recordActivity(id, frame),
       onProgress: (id, progress) => {
         if (progress.routesApplied !== undefined)
           this.#connections.set(id, { sessionCount: this.connectionStatusOf(id).sessionCount, isSettled: true });
-        this.#progress.set(id, { workApplied: 0, routesApplied: 0, ...this.#progress.get(id), ...progress });
+        this.#progress.set(id, { assignmentsApplied: 0, routesApplied: 0, ...this.#progress.get(id), ...progress });
         if (!this.#isRoutesCheckScheduled) clock.after(0, () => this.#checkAppliedRevisions());
         this.#isRoutesCheckScheduled = true;
       },
-      onLeaving: (id, isLeaving) => {
-        this.#leavingNodes.setLeaving(id, isLeaving);
+      onLeaving: (id, isShuttingDown) => {
+        this.#shuttingDownNodes.setLeaving(id, isShuttingDown);
         this.#notifyListeners();
       },
       onClosed: (session, reason) => {
         this.#input.log.info("node disconnected", { node: session.node.name, reason });
         this.#sessions.sessionClosed(session, reason);
         if (this.#sessions.isOpen(session.node.id)) return;
-        this.#leavingNodes.onSessionClosed(session.node.id);
+        this.#shuttingDownNodes.onSessionClosed(session.node.id);
         this.#presence.contactLost(session.node.id);
       },
       onRefused: (id, message) => this.#votes.recordRefusal(id, message),

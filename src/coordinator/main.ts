@@ -165,9 +165,9 @@ type Adapters = {
 
 /** Opens or creates the data directory. Throws if one of its files is missing. */
 async function openData(options: UpOptions, adapters: Adapters, fatal: (error: DavitError) => void) {
-  const { dataDir, acceptsLoss } = options;
+  const { dataDir, allowLostChanges } = options;
   checkDataDir(dataDir);
-  const { store, snapshot } = await openStore({ dataDir, clock: adapters.clock, acceptsLoss });
+  const { store, snapshot } = await openStore({ dataDir, clock: adapters.clock, allowLostChanges });
   try {
     const initialized = await loadState(store, options, adapters, fatal);
     return {
@@ -304,7 +304,7 @@ function assemble(input: AssembleInput) {
     queue,
     coordinator,
     usage,
-    refusals,
+    auditLog: refusals,
     backup,
     recovery: recovery.view,
     controllers: () => runner.statuses(),

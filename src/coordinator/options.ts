@@ -32,7 +32,7 @@ export type UpOptions = {
   };
   readonly logLevel: (typeof LOG_LEVELS)[number];
   /** Allows starting with a database whose write-ahead log is missing. */
-  readonly acceptsLoss: boolean;
+  readonly allowLostChanges: boolean;
   /** A node, as user@host. Before the start, the state is restored from the newest state backup on it. */
   readonly restoreFrom?: string;
   /** The options as typed, without the data directory. Backups include them. */
@@ -92,7 +92,7 @@ export function readUpOptions(
     isPoolGiven: values["address-pool"] !== undefined,
     ...readMesh(values),
     logLevel,
-    acceptsLoss: values["accept-lost-changes"] === true,
+    allowLostChanges: values["accept-lost-changes"] === true,
     acme: readAcme(values),
     rawOptions: rawOptionsOf(values),
     ...(values["restore-from"] === undefined ? {} : { restoreFrom: values["restore-from"] }),

@@ -21,11 +21,11 @@ export type EngineErrorKind =
 /** A failed engine call. The message contains the request and the engine's response. */
 export class EngineError extends Error {
   override readonly name = "EngineError";
-  readonly fault: EngineErrorKind;
+  readonly kind: EngineErrorKind;
 
   constructor(fault: EngineErrorKind, message: string, options: { readonly cause?: unknown } = {}) {
     super(message, options);
-    this.fault = fault;
+    this.kind = fault;
   }
 }
 

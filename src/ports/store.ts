@@ -20,7 +20,7 @@ export type Commit = {
   readonly epoch: number;
   readonly atMs: number;
   readonly changes: readonly Change[];
-  readonly guards: readonly Precondition[];
+  readonly preconditions: readonly Precondition[];
   readonly events: readonly EventDraft[];
   readonly audit: readonly AuditDraft[];
 };

@@ -7,11 +7,11 @@ import type { Epoch, EpochChain } from "../core/model/lease.ts";
 import type { Commit } from "../ports/store.ts";
 
 /**
- * A call to the worker. `acceptsLoss` allows opening a database whose write-ahead log is missing. `keepIn` is the
- * folder that receives the replaced files. An epoch identifies one start of the coordinator.
+ * A call to the worker. `keepIn` is the folder that receives the replaced files. An epoch identifies one start of the
+ * coordinator.
  */
 export type StoreCall =
-  | { readonly call: "open"; readonly dataDir: string; readonly acceptsLoss: boolean }
+  | { readonly call: "open"; readonly dataDir: string; readonly allowLostChanges: boolean }
   | { readonly call: "downgrade"; readonly dataDir: string; readonly toVersion: number }
   | { readonly call: "replaceData"; readonly dataDir: string; readonly from: string; readonly keepIn: string }
   | { readonly call: "load" }

@@ -44,7 +44,7 @@ export async function openStore(input: {
   readonly dataDir: string;
   readonly clock: Pick<Clock, "nowMs">;
   /** Allows opening a database whose write-ahead log is missing. The changes that were in the log are lost. */
-  readonly acceptsLoss?: boolean;
+  readonly allowLostChanges?: boolean;
 }): Promise<OpenedStore> {
   try {
     mkdirSync(input.dataDir, { recursive: true, mode: 0o700 });
@@ -55,9 +55,9 @@ export async function openStore(input: {
     });
   }
   const worker = new StoreWorker();
-  const { dataDir, acceptsLoss = false } = input;
+  const { dataDir, allowLostChanges = false } = input;
   try {
-    const pragmas = await worker.call<OpenedStore["pragmas"]>({ call: "open", dataDir, acceptsLoss });
+    const pragmas = await worker.call<OpenedStore["pragmas"]>({ call: "open", dataDir, allowLostChanges });
     return {
       store: createStore(worker, input.clock),
       snapshot: () => worker.call({ call: "snapshot" }),

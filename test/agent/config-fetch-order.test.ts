@@ -13,7 +13,7 @@ test("the agent fetches configs one chunk at a time, even after one config was m
     expect(asked.splice(0)).toMatchObject([{ config: "a", offset }]);
     fetcher.handleFrame({ type: "config", config: "a", offset, length: 8, data: "AAAA" });
   }
-  fetcher.handleFrame({ type: "noConfig", config: "b" });
+  fetcher.handleFrame({ type: "configUnavailable", config: "b" });
   fetcher.end("closed");
   expect(asked.map(({ config }) => config)).toEqual(["b", "c"]);
   expect((await ends).map(({ status }) => status)).toEqual(["fulfilled", "rejected", "rejected", "rejected"]);

@@ -62,7 +62,7 @@ async function expectRunning(world: AgentWorld): Promise<void> {
 }
 
 function configRequests(link: Link): readonly AgentFrame[] {
-  return link.agent.sent.filter((frame) => frame.type === "wantConfig");
+  return link.agent.sent.filter((frame) => frame.type === "configRequest");
 }
 
 describe("a config that a task mounts", () => {

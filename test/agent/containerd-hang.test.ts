@@ -12,7 +12,7 @@ import { startSocketEngine } from "./socket-engine.ts";
 
 const SHORT_TIMEOUT_MS = 50;
 const SETTINGS_FRAME = Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0]);
-const HANG = { fault: "failed", message: "containerd did not answer within 0.05 s; restart containerd" };
+const HANG = { kind: "failed", message: "containerd did not answer within 0.05 s; restart containerd" };
 
 type Host = { readonly dockerSocket: string; readonly containerdSocket: string; readonly pidFile: string };
 

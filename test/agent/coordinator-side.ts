@@ -45,7 +45,7 @@ export class CoordinatorSide {
   routesVersion = 0;
   routes: Routes["sections"] = {};
   heartbeats = 0;
-  isLeaving = false;
+  isShuttingDown = false;
   revision = 1;
   sections: Assignments["sections"] = sectionsOf([NODE]);
   /** The task statuses that were reported earlier. */
@@ -91,11 +91,11 @@ export class CoordinatorSide {
         onWelcome: async (_, { tasks }) => void this.reported.push(...tasks),
         onTaskStatuses: (_, frame) => void this.reported.push(...frame.tasks),
         onNodeFacts: () => {},
-        onLeaving: (_, isLeaving) => void (this.isLeaving = isLeaving),
+        onLeaving: (_, isShuttingDown) => void (this.isShuttingDown = isShuttingDown),
         onMetrics: () => {},
         onActivity: () => {},
-        onProgress: (_, { workApplied, routesApplied }) => {
-          if (workApplied !== undefined) this.applied.push(workApplied);
+        onProgress: (_, { assignmentsApplied, routesApplied }) => {
+          if (assignmentsApplied !== undefined) this.applied.push(assignmentsApplied);
           if (routesApplied !== undefined) this.routesApplied.push(routesApplied);
         },
         onClosed: (_, reason) => void this.closed.push(reason),

@@ -31,7 +31,7 @@ test.each([
   const { socketPath } = await startHangingEngine(status, begin);
   const http = new EngineHttp(socketPath);
   await expect(http.json("/containers/json", LIST)).rejects.toMatchObject({
-    fault: "timeout",
+    kind: "timeout",
     message: "list containers: the container engine did not answer within 0.05 s",
   });
 });
@@ -40,7 +40,7 @@ test("when Docker is killed during an image pull, the error says which API call 
   const { socketPath, kill } = await startHangingEngine(200, '{"status":"Downloading"}\n');
   const docker = new DockerEngine(socketPath);
   await expect(docker.pullImage("web:v1", undefined, () => void kill())).rejects.toMatchObject({
-    fault: "unreachable",
+    kind: "unreachable",
     message: expect.stringMatching(/^pull image web:v1: the container engine's response was truncated \(/) as unknown,
   });
 });
@@ -56,7 +56,7 @@ test("when Docker is killed while streaming events, the error says which API cal
     () => void kill(),
   );
   await expect(following).rejects.toMatchObject({
-    fault: "unreachable",
+    kind: "unreachable",
     message: expect.stringMatching(
       /^follow the engine's events: the container engine's response was truncated \(/,
     ) as unknown,

@@ -43,7 +43,7 @@ async function followUntil(next: () => void): Promise<unknown> {
 
 test("subscribing to Docker events fails if the abort signal has already fired", async () => {
   stop.abort(new Error("an operation found the engine gone"));
-  expect(await followUntil(() => {})).toMatchObject({ fault: "unreachable" });
+  expect(await followUntil(() => {})).toMatchObject({ kind: "unreachable" });
 });
 
 test("a subscription to Docker events ends with the abort reason when its signal is aborted", async () => {
@@ -53,5 +53,5 @@ test("a subscription to Docker events ends with the abort reason when its signal
 });
 
 test("a subscription to Docker events ends with an error when Docker closes the stream", async () => {
-  expect(await followUntil(() => hangUp())).toMatchObject({ fault: "unreachable" });
+  expect(await followUntil(() => hangUp())).toMatchObject({ kind: "unreachable" });
 });

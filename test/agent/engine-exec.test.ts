@@ -48,7 +48,7 @@ function answer(url: string, response: ServerResponse): void {
 test("if Docker never opens the connection for an exec, the exec times out with an error that names the command", async () => {
   onStart = () => {};
   await expect(startExec(http, "c1", TERMINAL, () => {}, 50)).rejects.toMatchObject({
-    fault: "timeout",
+    kind: "timeout",
     message: "run true in c1: the container engine did not answer within 0.05 s",
   });
 });

@@ -93,15 +93,18 @@ test("a promise passed to waitUntil does not delay the function's response, and 
 });
 
 test.each([
-  [{ silentMs: 2_400 }, undefined],
-  [{ silentMs: 2_600 }, "504"],
-  [{ silentMs: 29_000, isLoaded: false }, undefined],
-  [{ silentMs: 31_000, isLoaded: false }, "504"],
+  [{ unresponsiveMs: 2_400 }, undefined],
+  [{ unresponsiveMs: 2_600 }, "504"],
+  [{ unresponsiveMs: 29_000, isLoaded: false }, undefined],
+  [{ unresponsiveMs: 31_000, isLoaded: false }, "504"],
   [{ usedBytes: 90 }, "503"],
   [{ usedBytes: 90, limitBytes: Infinity }, undefined],
 ])("with %j the function watchdog responds with the status %s", (signs, status) => {
   const limits = { port: 8080, timeoutMs: 2_000, loadWithinMs: 30_000 };
-  const verdict = findKillReason({ isLoaded: true, silentMs: 0, usedBytes: 80, limitBytes: 100, ...signs }, limits);
+  const verdict = findKillReason(
+    { isLoaded: true, unresponsiveMs: 0, usedBytes: 80, limitBytes: 100, ...signs },
+    limits,
+  );
   expect(verdict?.status.slice(0, 3)).toBe(status);
 });
 

@@ -62,7 +62,7 @@ describe("host shutdown", () => {
     const { world, side, session } = await connected();
     const { waitedMs } = leave(world);
     await advanceInSteps(world, 1_000);
-    expect(side.isLeaving).toBe(true);
+    expect(side.isShuttingDown).toBe(true);
     session.sendMovingCount(2);
     await advanceInSteps(world, 20_000);
     expect(waitedMs()).toBeUndefined();
@@ -81,10 +81,10 @@ describe("host shutdown", () => {
     const { waitedMs } = leave(world);
     await advanceInSteps(world, 500);
     session.sendMovingCount(1);
-    side.isLeaving = false;
+    side.isShuttingDown = false;
     const next = await side.connect(world).opening;
     await advanceInSteps(world, 500);
-    expect(side.isLeaving).toBe(true);
+    expect(side.isShuttingDown).toBe(true);
     expect(waitedMs()).toBeUndefined();
     next.sendMovingCount(0);
     await advanceInSteps(world, 500 + PEER_REROUTE_MS);

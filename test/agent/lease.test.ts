@@ -55,8 +55,8 @@ describe("the agent's lease", () => {
 
   test("a lease never gets shorter and never ends later than one lease duration after the last heartbeat sent", () => {
     const step = fc.oneof(
-      fc.record({ kind: fc.constant("beat" as const), afterMs: fc.nat(5_000) }),
-      fc.record({ kind: fc.constant("grant" as const), seq: fc.nat(30) }),
+      fc.record({ kind: fc.constant("heartbeat" as const), afterMs: fc.nat(5_000) }),
+      fc.record({ kind: fc.constant("leaseRenewal" as const), seq: fc.nat(30) }),
       fc.record({ kind: fc.constant("session" as const) }),
     );
     fc.assert(
@@ -66,11 +66,11 @@ describe("the agent's lease", () => {
         let lastSentMs = 0;
         for (const each of steps) {
           const { endsBootMs } = lease;
-          if (each.kind === "beat") {
+          if (each.kind === "heartbeat") {
             nowMs += each.afterMs;
             lastSentMs = nowMs;
             lease = sendHeartbeat(lease, nowMs).lease;
-          } else lease = each.kind === "grant" ? applyRenewal(lease, each.seq, LEASE_MS) : beginSession(lease);
+          } else lease = each.kind === "leaseRenewal" ? applyRenewal(lease, each.seq, LEASE_MS) : beginSession(lease);
           expect(lease.endsBootMs).toBeGreaterThanOrEqual(endsBootMs);
           expect(lease.endsBootMs).toBeLessThanOrEqual(lastSentMs + LEASE_MS);
         }

@@ -236,7 +236,7 @@ describe("routes on a node", () => {
     assignSecondTask(side, session);
     await world.clock.advance(100);
     expect(world.status(2)?.reason).toBe("waits for its network on n1: firewall: nft: no such table");
-    expect((await world.core.nodeFacts()).networkTrouble).toBe("firewall: nft: no such table");
+    expect((await world.core.nodeFacts()).networkError).toBe("firewall: nft: no such table");
     expect(world.engine.running).toHaveLength(1);
     expect(side.routesApplied.at(-1)).toBe(1);
     expect(session.routesBehindMs).toBeGreaterThan(0);
@@ -245,7 +245,7 @@ describe("routes on a node", () => {
     expect(world.engine.running).toHaveLength(2);
     expect(side.routesApplied.at(-1)).toBe(2);
     expect(session.routesBehindMs).toBe(0);
-    expect((await world.core.nodeFacts()).networkTrouble).toBeUndefined();
+    expect((await world.core.nodeFacts()).networkError).toBeUndefined();
   });
 
   test("a slow or failing ingress proxy delays the acknowledgement of a node's network configuration, but not the start of tasks", async () => {
@@ -263,7 +263,7 @@ describe("routes on a node", () => {
     ingress.error = "the proxy does not answer";
     release();
     await world.clock.advance(100);
-    expect((await world.core.nodeFacts()).networkTrouble).toBe("ingress: the proxy does not answer");
+    expect((await world.core.nodeFacts()).networkError).toBe("ingress: the proxy does not answer");
     expect(side.routesApplied).toEqual([]);
     ingress.error = undefined;
     await world.clock.advance(2_000);

@@ -49,7 +49,7 @@ test("an error in the middle of a pull is reported, in Docker's older and newer 
   for (const line of [{ error: said }, { errorDetail: { message: said } }, { error: said, errorDetail: {} }]) {
     engine = await startSocketEngine(() => new Response(`{"status":"Pulling from web"}\n${JSON.stringify(line)}\n`));
     const pull = new DockerEngine(engine.socketPath).pullImage("web:v1", undefined, () => {});
-    await expect(pull).rejects.toMatchObject({ fault: "registry_denied", message: `pull image web:v1: ${said}` });
+    await expect(pull).rejects.toMatchObject({ kind: "registry_denied", message: `pull image web:v1: ${said}` });
     await engine.stop();
     engine = undefined;
   }

@@ -36,9 +36,9 @@ describe("the restart policy", () => {
   );
 
   test("a task that is interrupted by its host is restarted immediately, and the restart does not count towards the maximum number of attempts", () => {
-    const tried: TaskRun = { ...RUN, streak: 5, retriedAtMs: [NOW_MS - 2, NOW_MS - 1] };
+    const tried: TaskRun = { ...RUN, quickExits: 5, retriedAtMs: [NOW_MS - 2, NOW_MS - 1] };
     const policy = { ...POLICY, maxAttempts: 1 };
-    expect(decideRetry(tried, { ...FAILED, policy, interrupted: true })).toEqual({ retryAtMs: NOW_MS, streak: 0 });
+    expect(decideRetry(tried, { ...FAILED, policy, interrupted: true })).toEqual({ retryAtMs: NOW_MS, quickExits: 0 });
   });
 
   test("the restart delay doubles up to a minute and resets after an attempt that ran long enough", () => {
@@ -48,11 +48,11 @@ describe("the restart policy", () => {
       const decision = decideRetry(run, FAILED);
       if (!("retryAtMs" in decision)) throw new Error("it was to be tried again");
       waits.push(decision.retryAtMs - NOW_MS);
-      run = { ...run, streak: decision.streak };
+      run = { ...run, quickExits: decision.quickExits };
     }
     expect(waits).toEqual([1_000, 2_000, 4_000, 8_000, 16_000, 32_000, 60_000, 60_000, 60_000]);
     const lasting = { ...run, status: { ...run.status, startedAtMs: NOW_MS - STABLE_RUN_MS } };
-    expect(decideRetry(lasting, FAILED)).toEqual({ retryAtMs: NOW_MS + 1_000, streak: 1 });
+    expect(decideRetry(lasting, FAILED)).toEqual({ retryAtMs: NOW_MS + 1_000, quickExits: 1 });
   });
 
   test("only attempts within the restart policy's window count towards the maximum number of attempts", () => {
@@ -66,8 +66,8 @@ describe("the restart policy", () => {
 
   test("from its second consecutive failure on, a task is restarted with a delay, whatever its restart policy", () => {
     fc.assert(
-      fc.property(fc.nat(5_000), fc.integer({ min: 1, max: 1_000 }), (delayMs, streak) => {
-        const decision = decideRetry({ ...RUN, streak }, { ...FAILED, policy: { ...POLICY, delayMs } });
+      fc.property(fc.nat(5_000), fc.integer({ min: 1, max: 1_000 }), (delayMs, quickExits) => {
+        const decision = decideRetry({ ...RUN, quickExits: quickExits }, { ...FAILED, policy: { ...POLICY, delayMs } });
         if (!("retryAtMs" in decision)) throw new Error("it was to be tried again");
         expect(decision.retryAtMs - NOW_MS).toBeGreaterThanOrEqual(RETRY_DELAY_MIN_MS);
         expect(decision.retryAtMs - NOW_MS).toBeLessThanOrEqual(60_000);

@@ -118,10 +118,13 @@ describe("session authentication", () => {
     const { link, opening } = side.connect(world, (made) => {
       made.coordinator.alter = (frame) =>
         frame.type === "open"
-          ? { type: "work", delta: { epoch: 9, generation: 9, put: sectionsOf([NODE, taskAssignmentOf(1)]), drop: [] } }
+          ? {
+              type: "assignments",
+              delta: { epoch: 9, generation: 9, put: sectionsOf([NODE, taskAssignmentOf(1)]), drop: [] },
+            }
           : frame;
     });
-    link.coordinator.send({ type: "grant", seq: 1, epoch: 2, nonce: "b", leaseMs: 60_000, issuerTimeMs: 0 });
+    link.coordinator.send({ type: "leaseRenewal", seq: 1, epoch: 2, nonce: "b", leaseMs: 60_000, issuerTimeMs: 0 });
     await expect(opening).rejects.toThrow("assignments arrived before the handshake");
     expect(world.core.lease.isHeld).toBe(false);
     expect(world.disk.durable.has("work.json")).toBe(false);
@@ -261,7 +264,7 @@ describe("assignments", () => {
     side.sections = sectionsOf([NODE, taskAssignmentOf(1, { desired: "remove" })]);
     session.sendAssignments();
     await world.clock.advance(100);
-    expect(link.agent.sent).toContainEqual({ type: "observe", tasks: [], gone: [taskId(1)] });
+    expect(link.agent.sent).toContainEqual({ type: "taskStatus", tasks: [], removedTaskIds: [taskId(1)] });
   });
 
   test("when a node's assignments change, the coordinator sends only the changed parts, and other tasks are untouched", async () => {
@@ -274,7 +277,7 @@ describe("assignments", () => {
     session.sendAssignments();
     await world.clock.advance(100);
     expect(link.coordinator.sent.at(-1)).toMatchObject({
-      type: "work",
+      type: "assignments",
       delta: { put: {}, drop: [`task/${taskId(2)}`] },
     });
     expect(world.engine.running.map((container) => container.labels["davit.task"])).toEqual([taskId(1)]);
@@ -286,13 +289,13 @@ describe("assignments", () => {
     side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
     let spoilt = 0;
     link.coordinator.alter = (frame) =>
-      frame.type === "work" && spoilt++ === 0
+      frame.type === "assignments" && spoilt++ === 0
         ? { ...frame, delta: { ...frame.delta, base: { epoch: 2, generation: 99 } } }
         : frame;
     session.sendAssignments();
     await world.clock.advance(100);
     expect(link.agent.sent.filter((frame) => frame.type === "resync")).toHaveLength(1);
-    expect(link.coordinator.sent.filter((frame) => frame.type === "work")).toHaveLength(2);
+    expect(link.coordinator.sent.filter((frame) => frame.type === "assignments")).toHaveLength(2);
     expect(world.status(1)?.state).toBe("running");
   });
 
@@ -301,7 +304,7 @@ describe("assignments", () => {
     side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
     session.sendAssignments();
     await world.clock.advance(100);
-    link.coordinator.send({ type: "work", delta: { epoch: 1, generation: 500, put: {}, drop: [] } });
+    link.coordinator.send({ type: "assignments", delta: { epoch: 1, generation: 500, put: {}, drop: [] } });
     await world.clock.advance(100);
     expect(world.core.assignments.position).toEqual({ epoch: 2, generation: 1 });
     expect(world.engine.running).toHaveLength(1);
@@ -319,8 +322,8 @@ describe("assignments", () => {
     const { link, opening } = side.connect(world);
     (await opening).sendAssignments();
     await world.clock.advance(100);
-    const delta = link.coordinator.sent.find((frame) => frame.type === "work");
-    expect(delta?.type === "work" && Object.keys(delta.delta.put)).toEqual([`task/${taskId(2)}`]);
+    const delta = link.coordinator.sent.find((frame) => frame.type === "assignments");
+    expect(delta?.type === "assignments" && Object.keys(delta.delta.put)).toEqual([`task/${taskId(2)}`]);
     expect(world.createCalls).toBe(2);
   });
 });
@@ -368,7 +371,7 @@ describe("clock jumps and network cuts", () => {
     const { world, side, session, link } = await connected();
     await world.clock.advance(2_010);
     const lastGranted = world.core.lease.endsBootMs;
-    link.coordinator.alter = (frame) => (frame.type === "grant" ? { ...frame, seq: 0 } : frame);
+    link.coordinator.alter = (frame) => (frame.type === "leaseRenewal" ? { ...frame, seq: 0 } : frame);
     for (let time = 0; time < 5; time++) {
       side.revision++;
       side.sections = sectionsOf([NODE, taskAssignmentOf(time + 1)]);
@@ -387,7 +390,7 @@ describe("clock jumps and network cuts", () => {
       const { world, link } = await connected();
       await world.clock.advance(10);
       const { endsBootMs } = world.core.lease;
-      link.coordinator.alter = (frame) => (frame.type === "grant" ? { ...frame, ...other } : frame);
+      link.coordinator.alter = (frame) => (frame.type === "leaseRenewal" ? { ...frame, ...other } : frame);
       await world.clock.advance(4_000);
       expect(world.core.lease.endsBootMs).toBe(endsBootMs);
     },

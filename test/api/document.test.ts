@@ -65,6 +65,9 @@ function everyCall(): readonly Call[] {
     ["POST", "/v1/services/shop_web/scale", { replicas: 3 }],
     ["POST", "/v1/services/shop_web/maintenance", { on: true }],
     ["POST", "/v1/services/shop_store/restart"],
+    ["POST", "/v1/services/shop_store/stop"],
+    ["POST", "/v1/services/shop_store/start"],
+    ["GET", "/v1/logs?stack=shop"],
     ["GET", "/v1/jobs"],
     ["GET", "/v1/jobs/shop_seed"],
     ["POST", "/v1/jobs/shop_seed/suspend"],
@@ -86,6 +89,7 @@ function everyCall(): readonly Call[] {
     ["PUT", "/v1/stacks/shop", stackOf("shop", [trial, seed])],
     [ADVANCE_TIME, "10000"],
     ["POST", "/v1/jobs/shop_seed/run"],
+    ["POST", "/v1/jobs/shop_seed/cancel"],
     ["POST", "/v1/rollouts/shop_web/pause"],
     ["POST", "/v1/rollouts/shop_web/resume"],
     ["POST", "/v1/rollouts/shop_web/promote"],
@@ -95,6 +99,8 @@ function everyCall(): readonly Call[] {
     ["POST", "/v1/rollouts/shop_web/abort"],
     [ADVANCE_TIME, "60000"],
     ["POST", "/v1/services/shop_web/rollback", { to: 1 }],
+    ["POST", "/v1/services/shop_web/update", { image: "web:v5.1" }],
+    ["POST", "/v1/stacks/shop/rollback?dryRun=1"],
     ["GET", "/v1/tokens"],
     ["POST", "/v1/tokens", { name: "new", role: "viewer" }],
     ["DELETE", "/v1/tokens/new"],
@@ -219,7 +225,13 @@ function send({ socketPath }: Serving, [method, path, body]: Call): Promise<Resp
       ? {}
       : body instanceof Uint8Array
         ? { body }
-        : { body: JSON.stringify(body), headers: { "content-type": "application/json", "idempotency-key": path } }),
+        : {
+            body: JSON.stringify(body),
+            headers: {
+              "content-type": "application/json",
+              "idempotency-key": `${path} ${JSON.stringify(body).length}`,
+            },
+          }),
   });
 }
 
@@ -237,7 +249,7 @@ describe("the published OpenAPI document", () => {
     });
     for (const { id } of backend.model.state.volume.values()) {
       const last = { atMs: 0, snapshot: "1a2b3c4d", bytes: 5 };
-      backend.model.state.volumeBackup.set(id, { id, repository: "/mnt/nas", last });
+      backend.model.state.volumeBackup.set(id, { id, repository: "/mnt/nas", lastBackup: last });
     }
     backend.snapshotsOf = () => [{ id: "1a2b3c4d", atMs: 0 }];
     backend.logsOf = () => ({ lines: [{ stream: "stdout", at: "2026-01-01T00:00:00Z", text: "hello" }] });
@@ -245,8 +257,9 @@ describe("the published OpenAPI document", () => {
     backend.hostsJoining = [{ address, name: "n9", startedAtMs: 0, steps }];
     backend.joinSteps = [{ step: "look", state: "done", message: "looked", elapsedMs: 1 }];
     const checker = new Checker((await client.openapi()) as unknown as Document);
-    const { volume, volumeCopy } = backend.model.state;
-    for (const { id } of volume.values()) volumeCopy.set(id, { id, volumeIds: [id], nodeId: asId("n3"), atMs: 1_000 });
+    const { volume, volumeReplica } = backend.model.state;
+    for (const { id } of volume.values())
+      volumeReplica.set(id, { id, volumeIds: [id], nodeId: asId("n3"), snapshotAtMs: 1_000 });
     const seen = new Set<string>();
     for (const call of everyCall()) {
       const [method, path] = call;
@@ -261,8 +274,9 @@ describe("the published OpenAPI document", () => {
       seen.add(checker.operationOf(method, path).operation.operationId);
     }
     const all = checker.operationIds;
-    // OpenAPI cannot describe the WebSocket of exec. A watch never ends, so watch.test.ts checks its events.
-    expect(all.filter((id) => !seen.has(id))).toEqual(["execInTask", "watch"]);
+    // OpenAPI cannot describe WebSockets. A watch never ends, so watch.test.ts checks its events.
+    const unseen = all.filter((id) => !seen.has(id)).sort();
+    expect(unseen).toEqual(["connectToTask", "copyTaskFiles", "execInTask", "runOneOff", "watch"]);
   });
 
   test("the 401 response of every protected operation conforms to the published OpenAPI document", async () => {

@@ -38,6 +38,8 @@ const REFS: Readonly<Record<string, string>> = {
   volumes: "data",
 };
 const BODIES: Readonly<Record<string, unknown>> = {
+  useVolume: { node: "n1" },
+  searchSnapshots: { from: { repository: "/mnt/nas" } },
   checkNode: undefined,
   createToken: { name: "x", role: "viewer" },
   deployStack: SHOP,
@@ -107,6 +109,7 @@ describe("If-Match", () => {
       "putBlob",
       "rebalanceNodes",
       "removeImage",
+      "searchSnapshots",
     ]);
     expect(JSON.stringify(Object.values(backend.model.state).map((records) => [...records.values()]))).toBe(before);
   });

@@ -124,7 +124,10 @@ test("a service's progress stream does not end while a task is out of load balan
   world.scale("web", 1);
   const leaving = world.live("web").find((task) => task.slot === 2);
   if (leaving === undefined) expect.fail("no second task");
-  world.state.task.set(leaving.id, { ...leaving, withdrawal: { startedAtMs: world.nowMs, routesGeneration: 1_000 } });
+  world.state.task.set(leaving.id, {
+    ...leaving,
+    deregistration: { startedAtMs: world.nowMs, routesGeneration: 1_000 },
+  });
   expect(progressView(world.world(), "web", false)).toMatchObject({
     done: false,
     ok: true,
@@ -154,7 +157,7 @@ test("when a task is about to be replaced because Docker does not respond, its s
   const stranded = world.live("web").find(({ nodeId }) => nodeId === "n1") ?? expect.fail("no task");
   world.status(stranded.id, { outage: "exited" });
   world.planUntilIdle();
-  expect(world.state.task.get(stranded.id)?.waiting).toContain("the task is replaced");
+  expect(world.state.task.get(stranded.id)?.waitReason).toContain("the task is replaced");
   expect(progressView(world.world(), "web", false)).toMatchObject({ done: false, ok: true });
 });
 
@@ -162,7 +165,9 @@ test("a service whose routes have reached all nodes gets no warning when the nod
   const model = running();
   const propagation = new RoutePropagation();
   const viewAt = (nowMs: number, routesApplied: number) => {
-    const progress = new Map(["n1", "n2"].map((name) => [asId<"node">(name), { workApplied: 0, routesApplied }]));
+    const progress = new Map(
+      ["n1", "n2"].map((name) => [asId<"node">(name), { assignmentsApplied: 0, routesApplied }]),
+    );
     const world = { ...model.world(), progress };
     return propagation.apply({ world, revision: 9, nowMs }, [progressView(world, "web", false)])[0];
   };

@@ -154,7 +154,8 @@ function removeLabels(model: WorldModel): void {
 
 function fallAsleep(model: WorldModel): void {
   model.run(12_000);
-  for (const service of model.state.service.values()) model.state.service.set(service.id, { ...service, asleep: 0 });
+  for (const service of model.state.service.values())
+    model.state.service.set(service.id, { ...service, idleReplicas: 0 });
   model.run(12_000, () => expect(problemIn(model)).toBeUndefined());
 }
 
@@ -291,7 +292,7 @@ test("when the node with a service's data is confirmed dead, the reported proble
     "run davit volume forget data (an empty volume: davit knows of no other copy",
   );
   const [{ id } = expect.fail("no volume")] = model.state.volume.values();
-  model.state.volumeCopy.set(id, { id, volumeIds: [id], nodeId: asId("n2"), atMs: model.nowMs - 180_000 });
+  model.state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: asId("n2"), snapshotAtMs: model.nowMs - 180_000 });
   expect(problemIn(model)?.hint).toContain(
     "run davit volume promote data (the second copy on n2, 3 min old). As a last resort, run davit volume forget data",
   );

@@ -97,7 +97,7 @@ describe("events", () => {
     for (let at = 0; at < 64; at++)
       await backend.mutate(() => ({
         changes: [],
-        guards: [],
+        preconditions: [],
         events: [{ type: "test", subject, message: text }],
         audit: [],
         result: undefined,

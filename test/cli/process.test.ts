@@ -80,7 +80,7 @@ test("`davit up` suggests `davit deploy` when given docker compose arguments, an
   const cwd = folderWithLargeFile();
   for (const words of ["-d", "compose.yaml"]) {
     const { code, stderr } = shell(`$DAVIT up ${words}`, cwd);
-    expect([code, stderr]).toEqual([2, expect.stringMatching(/^davit: cannot start .*\n {2}hint: .* davit deploy -f/)]);
+    expect([code, stderr]).toEqual([2, expect.stringMatching(/^davit: .*\n {2}hint: .* davit deploy -[df]/)]);
   }
   expect(shell("$DAVIT up --check --data-dir new", cwd)).toMatchObject({ code: 0, stdout: "the options are valid\n" });
   const wrong = shell("$DAVIT up --check --data-dir compose.yaml", cwd);

@@ -148,7 +148,7 @@ describe("davit stop and start", () => {
       "services: { web: { image: web:v1, expose: [80], x-davit: { scale: { min: 0, idle: 1m } } } }",
     );
     const { state } = backend.model;
-    for (const service of state.service.values()) state.service.set(service.id, { ...service, asleep: 0 });
+    for (const service of state.service.values()) state.service.set(service.id, { ...service, idleReplicas: 0 });
     await davit("stop web");
     expect(
       wakeServices(

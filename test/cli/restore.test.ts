@@ -41,7 +41,7 @@ beforeAll(async () => {
   await store.beginEpoch({ epoch: 1, nonce: "a" });
   const record = { id: asId<"cluster">("c".repeat(25)), name: "default", createdAtMs: 0, addressPool: "10.210.0.0/16" };
   const changes = [{ op: "put", kind: "cluster", record }] as const;
-  await store.commit({ epoch: 1, atMs: 0, changes, guards: [], events: [], audit: [] });
+  await store.commit({ epoch: 1, atMs: 0, changes, preconditions: [], events: [], audit: [] });
   const { bytes, revision } = await snapshot();
   await store.close();
   rmSync(dataDir, { recursive: true });

@@ -114,7 +114,7 @@ describe("scheduling", () => {
   test("`node drain` also warns about a service that is scaled to zero and has its data on the node", async () => {
     const { backend, cli } = await shop({ answers: ["no"] });
     const { service } = backend.model.state;
-    for (const record of service.values()) service.set(record.id, { ...record, asleep: 0 });
+    for (const record of service.values()) service.set(record.id, { ...record, idleReplicas: 0 });
     backend.run(20_000);
     expect(await cli.run("node", "drain", "n1")).toBe(0);
     expect(cli.stderr).toContain("because their data is there: shop_store (shop_data)");

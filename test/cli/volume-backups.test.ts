@@ -69,7 +69,7 @@ test("volume snapshots lists backups, and volume restore asks for confirmation b
   const [volume] = backend.model.state.volume.values();
   const id = volume?.id ?? asId<"volume">("");
   const last = { atMs: backend.model.nowMs, snapshot: "1a2b3c4d", bytes: 5 };
-  backend.model.state.volumeBackup.set(id, { id, repository: "/mnt/nas", last });
+  backend.model.state.volumeBackup.set(id, { id, repository: "/mnt/nas", lastBackup: last });
   backend.snapshotsOf = () => [{ id: "1a2b3c4d", atMs: backend.model.nowMs - 7_200_000 }];
   for (const argv of [["shop_data"], []]) {
     const cli = new Harness({ client });
@@ -90,7 +90,7 @@ test("when one volume's backup repository cannot be read, `volume snapshots` nam
   const id = asId<"volume">("a");
   volume.set(id, { ...data, id, name: "a_data" });
   const last = { atMs: backend.model.nowMs, snapshot: "1a2b3c4d", bytes: 5 };
-  for (const one of volume.values()) volumeBackup.set(one.id, { id: one.id, repository: "/mnt/nas", last });
+  for (const one of volume.values()) volumeBackup.set(one.id, { id: one.id, repository: "/mnt/nas", lastBackup: last });
   let calls = 0;
   backend.snapshotsOf = () => {
     if (calls++ === 0) throw new DavitError("unavailable", "unable to open config file");

@@ -20,8 +20,14 @@ async function serveShop(): Promise<Serving & { readonly id: VolumeId }> {
   await deploy(serving.client, SHOP);
   serving.backend.run(10_000);
   const [{ id } = expect.fail("no volume")] = model.state.volume.values();
-  const oldUsedAtMs = { n2: model.nowMs - 7_200_000 };
-  model.state.volumePin.set(id, { id, nodeIds: [N1], madeOn: [N1], old: [N2], oldUsedAtMs });
+  const staleUsedAtMs = { n2: model.nowMs - 7_200_000 };
+  model.state.volumePin.set(id, {
+    id,
+    nodeIds: [N1],
+    createdOnNodeIds: [N1],
+    staleNodeIds: [N2],
+    staleUsedAtMs: staleUsedAtMs,
+  });
   return { ...serving, id };
 }
 
@@ -53,7 +59,7 @@ test("`volume use` refuses without a node, and on a node that has no copy or doe
 
 test("without a terminal, `volume promote` does not ask, and says what it does", async () => {
   const { backend, client, id } = await serveShop();
-  backend.model.state.volumeCopy.set(id, { id, volumeIds: [id], nodeId: N2, atMs: backend.model.nowMs });
+  backend.model.state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: backend.model.nowMs });
   backend.model.lose(N1);
   const cli = new Harness({ client });
   expect(await cli.run("volume", "promote", "shop_data")).toBe(0);
@@ -64,7 +70,7 @@ test("without a terminal, `volume promote` does not ask, and says what it does",
 
 test("`node drain` and `node rm` name the second copies on the node", async () => {
   const { backend, client, id } = await serveShop();
-  backend.model.state.volumeCopy.set(id, { id, volumeIds: [id], nodeId: N2, atMs: backend.model.nowMs });
+  backend.model.state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: backend.model.nowMs });
   for (const command of ["drain", "rm"]) {
     const cli = new Harness({ client, answers: ["n"] });
     await cli.run("node", command, "n2");

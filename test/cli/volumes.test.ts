@@ -43,7 +43,7 @@ test("`volume ls` shows a volume's size on each node, and `volume prune` deletes
   backend.run(10_000);
   const [volume] = backend.model.state.volume.values();
   const id = volume?.id ?? asId<"volume">("");
-  backend.model.state.volumePin.set(id, { id, nodeIds: [home], old: [other] });
+  backend.model.state.volumePin.set(id, { id, nodeIds: [home], staleNodeIds: [other] });
   backend.sizeOf = (node) => {
     if (node === "n2") throw new Error("n2 does not answer");
     return 3 * 1_024 * 1_024;
@@ -55,7 +55,7 @@ test("`volume ls` shows a volume's size on each node, and `volume prune` deletes
   expect(cli.stderr).toContain("nothing was changed");
   expect(await cli.run("volume", "prune", "--detach")).toBe(0);
   expect(cli.stdout).toContain("old copy of shop_data on n2: ?\n");
-  expect(backend.model.state.volumeDeletion.get("shop_data")?.copies).toEqual([{ nodeId: other, wasUsed: true }]);
+  expect(backend.model.state.volumeDeletion.get("shop_data")?.targets).toEqual([{ nodeId: other, wasUsed: true }]);
   expect(await cli.run("volume", "ls")).toBe(0);
   expect(cli.stderr).toContain("an old copy of volume shop_data is still on n2: it is being deleted\n");
   expect(await cli.run("volume", "prune")).toBe(0);
@@ -215,15 +215,21 @@ test("`volume ls` shows a volume replica's age, and after the primary node is lo
   const [home, other] = [join(backend, "n1"), join(backend, "n2")];
   await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));
   backend.run(10_000);
-  const { volume, volumePin, volumeCopy } = backend.model.state;
+  const { volume, volumePin, volumeReplica } = backend.model.state;
   const [id = asId<"volume">("")] = [...volume.values()].map((one) => one.id);
   const [from = home] = volumePin.get(id)?.nodeIds ?? [];
   const to = from === home ? other : home;
   const cli = new Harness({ client, answers: ["n", "y"], nowMs: backend.model.nowMs });
   expect(await cli.run("volume", "promote", "shop_data")).not.toBe(0);
   expect(cli.stderr).toContain("there is no complete copy");
-  volumeCopy.set(id, { id, volumeIds: [id], nodeId: to, atMs: backend.model.nowMs - 180_000, failure: "disk full" });
-  volumePin.set(id, { id, nodeIds: [from], madeOn: [from], old: [to] });
+  volumeReplica.set(id, {
+    id,
+    volumeIds: [id],
+    nodeId: to,
+    snapshotAtMs: backend.model.nowMs - 180_000,
+    failure: "disk full",
+  });
+  volumePin.set(id, { id, nodeIds: [from], createdOnNodeIds: [from], staleNodeIds: [to] });
   expect(await cli.run("volume", "ls")).toBe(0);
   expect(cli.stdout).toContain(`${from}, ${to} (copy, 3 min old)`);
   expect(cli.stderr).toContain(`the copy of shop_data on ${to} is not renewed: disk full`);
@@ -236,18 +242,18 @@ test("`volume ls` shows a volume replica's age, and after the primary node is lo
   );
   expect(volumePin.get(id)?.nodeIds).toEqual([from]);
   expect(await cli.run("volume", "promote", "shop_data")).toBe(0);
-  expect(volumePin.get(id)).toMatchObject({ nodeIds: [to], old: [from] });
+  expect(volumePin.get(id)).toMatchObject({ nodeIds: [to], staleNodeIds: [from] });
   expect(cli.stdout).toContain(`shop_data is used on ${to} from now on`);
 });
 
 test("after the node with the data is removed, `status` and `volume promote` lead to the second copy", async () => {
   const { backend, client } = await serveShop();
   const to = join(backend, "n2");
-  const { volume, volumePin, volumeCopy } = backend.model.state;
+  const { volume, volumePin, volumeReplica } = backend.model.state;
   const [id = asId<"volume">("")] = [...volume.values()].map((one) => one.id);
   const nodeIds = volumePin.get(id)?.nodeIds ?? [];
-  volumeCopy.set(id, { id, volumeIds: [id], nodeId: to, atMs: backend.model.nowMs });
-  volumePin.set(id, { id, nodeIds, madeOn: nodeIds, old: [to] });
+  volumeReplica.set(id, { id, volumeIds: [id], nodeId: to, snapshotAtMs: backend.model.nowMs });
+  volumePin.set(id, { id, nodeIds, createdOnNodeIds: nodeIds, staleNodeIds: [to] });
   backend.model.lose(asId<"node">("n1"));
   const cli = new Harness({ client, answers: ["y", "n", "y"], nowMs: backend.model.nowMs });
   expect(await cli.run("node", "rm", "--force", "n1"), cli.stderr).toBe(0);
@@ -348,9 +354,9 @@ test("while a volume's node is down, `volume prune` keeps the volume's outdated 
   const { volume, volumePin, volumeDeletion } = backend.model.state;
   const [data = expect.fail("no volume")] = volume.values();
   const [home = other] = volumePin.get(data.id)?.nodeIds ?? [];
-  volumePin.set(data.id, { id: data.id, nodeIds: [home], old: [other] });
+  volumePin.set(data.id, { id: data.id, nodeIds: [home], staleNodeIds: [other] });
   const id = asId<"volume">("replaced");
-  volume.set(id, { ...data, id, name: "shop_data.replaced-1", replacedIn: "shop_data" });
+  volume.set(id, { ...data, id, name: "shop_data.replaced-1", originalName: "shop_data" });
   backend.model.lose(home);
   const cli = new Harness({ client });
   expect(await cli.run("volume", "prune", "--yes", "--detach")).toBe(0);
@@ -363,7 +369,7 @@ test("`davit status` reports a failing deletion of volume data, but not a deleti
   const nodeId = join(backend, "n2");
   const kindsWith = async (fields: { readonly failure?: string }): Promise<readonly string[]> => {
     const copies = [{ nodeId, wasUsed: true as const, ...fields }];
-    backend.model.state.volumeDeletion.set("old", { id: "old", askedAtMs: 0, copies });
+    backend.model.state.volumeDeletion.set("old", { id: "old", requestedAtMs: 0, targets: copies });
     const { problems } = await client("GET /v1/status");
     return problems.filter(({ subject }) => subject.kind === "volume").map(({ kind, reason }) => `${kind} ${reason}`);
   };
@@ -397,7 +403,7 @@ test("when a volume has data on several nodes, `volume import` suggests choosing
 test("while a volume is being moved, the progress output does not describe a service that is scaled to zero as running", async () => {
   const { backend, client } = await serveMove();
   const { service } = backend.model.state;
-  for (const one of service.values()) service.set(one.id, { ...one, asleep: 1 });
+  for (const one of service.values()) service.set(one.id, { ...one, idleReplicas: 1 });
   const cli = new Harness({ client });
   await cli.run("volume", "move", "shop_data", "n2", "--timeout", "1s");
   expect(cli.stderr).toContain("shop_data: copying from n1 to n2\n");
@@ -405,9 +411,9 @@ test("while a volume is being moved, the progress output does not describe a ser
 
 test("`volume ls` shows when the first sync of a volume replica is failing", async () => {
   const { backend, client } = await serveShop();
-  const { volume, volumeCopy } = backend.model.state;
+  const { volume, volumeReplica } = backend.model.state;
   const nodeId = join(backend, "n2");
-  for (const { id } of volume.values()) volumeCopy.set(id, { id, volumeIds: [id], nodeId, failure: "disk full" });
+  for (const { id } of volume.values()) volumeReplica.set(id, { id, volumeIds: [id], nodeId, failure: "disk full" });
   const cli = new Harness({ client });
   await cli.run("volume", "ls");
   expect(cli.stdout).toContain("n2 (first copy failing)");
@@ -415,9 +421,9 @@ test("`volume ls` shows when the first sync of a volume replica is failing", asy
 
 test("`volume promote` refuses a volume replica whose data was deleted from its node", async () => {
   const { backend, client } = await serveShop();
-  const { volume, volumeCopy, volumePin } = backend.model.state;
+  const { volume, volumeReplica, volumePin } = backend.model.state;
   const [{ id } = expect.fail("no volume")] = volume.values();
-  volumeCopy.set(id, { id, volumeIds: [id], nodeId: join(backend, "n2"), atMs: 0 });
+  volumeReplica.set(id, { id, volumeIds: [id], nodeId: join(backend, "n2"), snapshotAtMs: 0 });
   backend.model.lose(asId("n1"));
   backend.goneVolumes = ["shop_data"];
   const cli = new Harness({ client });

@@ -189,8 +189,8 @@ describe("waiting for a change", () => {
     const { backend, cli, client } = await deployWeb();
     const [up, down] = [backend.model.node("up"), backend.model.node("down")];
     backend.model.lose(down);
-    const copies = [up, down].map((nodeId) => ({ nodeId, wasUsed: true }) as const);
-    const deletion = { id: "shop_data", stack: "shop", copies, askedAtMs: 0 };
+    const targets = [up, down].map((nodeId) => ({ nodeId, wasUsed: true }) as const);
+    const deletion = { id: "shop_data", stack: "shop", targets, requestedAtMs: 0 };
     backend.model.state.volumeDeletion.set("shop_data", deletion);
     const done = cli.run("stack", "rm", "shop", "--volumes");
     await until(() => cli.stderr.includes("removing"));
@@ -209,7 +209,12 @@ describe("waiting for a change", () => {
     const { backend, cli, client } = await deployWeb();
     await deploy(client, stackOf("blog", [serviceOf("blog", "web")]));
     const copies = [{ nodeId: backend.model.node("up"), wasUsed: true }] as const;
-    backend.model.state.volumeDeletion.set("shop_data", { id: "shop_data", stack: "shop", copies, askedAtMs: 0 });
+    backend.model.state.volumeDeletion.set("shop_data", {
+      id: "shop_data",
+      stack: "shop",
+      targets: copies,
+      requestedAtMs: 0,
+    });
     const startMs = cli.nowMs;
     const done = cli.run("stack", "rm", "shop", "blog", "--volumes");
     await until(() => cli.stderr.includes("removing"));

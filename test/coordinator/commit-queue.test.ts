@@ -91,14 +91,26 @@ describe("the commit queue", () => {
     // The planner changes a service without a precondition. A later user request has seen the planner's result.
     const later = [
       queue.commit(() => ({ changes: [service(a, 3)], result: 0 })),
-      queue.commit(() => ({ changes: [service(a, 4)], guards: [{ kind: "service", id: a, index: 3 }], result: 0 })),
-      queue.commit(() => ({ changes: [service(b, 8)], guards: [{ kind: "service", id: b, index: 7 }], result: 0 })),
-      queue.commit(() => ({ changes: [service(b, 9)], guards: [{ kind: "service", id: b, index: 8 }], result: 0 })),
+      queue.commit(() => ({
+        changes: [service(a, 4)],
+        preconditions: [{ kind: "service", id: a, index: 3 }],
+        result: 0,
+      })),
+      queue.commit(() => ({
+        changes: [service(b, 8)],
+        preconditions: [{ kind: "service", id: b, index: 7 }],
+        result: 0,
+      })),
+      queue.commit(() => ({
+        changes: [service(b, 9)],
+        preconditions: [{ kind: "service", id: b, index: 8 }],
+        result: 0,
+      })),
     ];
     store.gates[0]?.resolve();
     await first;
     await settle();
-    expect(store.commits[1]?.guards).toEqual([{ kind: "service", id: b, index: 7 }]);
+    expect(store.commits[1]?.preconditions).toEqual([{ kind: "service", id: b, index: 7 }]);
     store.gates[1]?.resolve();
     await Promise.all(later);
   });

@@ -25,9 +25,9 @@ test("a node's network error and protocol version are cleared when its agent sto
     protocol: _protocol,
     ...facts
   } = world.state.nodeStatus.get(id) ?? expect.fail("it has a status");
-  observations.facts(id, { ...facts, networkTrouble: "firewall: no", protocol: 2 });
+  observations.facts(id, { ...facts, networkError: "firewall: no", protocol: 2 });
   await clock.advance(200);
-  expect(world.state.nodeStatus.get(id)?.networkTrouble).toBe("firewall: no");
+  expect(world.state.nodeStatus.get(id)?.networkError).toBe("firewall: no");
   expect(world.state.nodeStatus.get(id)?.protocol).toBe(2);
   observations.facts(id, facts);
   await clock.advance(200);

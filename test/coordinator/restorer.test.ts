@@ -60,7 +60,7 @@ async function writeData(dataDir: string, chain: EpochChain): Promise<void> {
       record: { id: kid, publicJwk, sealedPrivateJwk: seal(SECRET, privateJwk), createdAtMs: 0 },
     },
   ];
-  await store.commit({ epoch: chain.length, atMs: 0, changes, guards: [], events: [], audit: [] });
+  await store.commit({ epoch: chain.length, atMs: 0, changes, preconditions: [], events: [], audit: [] });
   await store.close();
   writeFileSync(join(dataDir, "secret.key"), SECRET, { mode: 0o600 });
 }
@@ -235,7 +235,7 @@ test("an agent refuses to send its stored state to a client whose token was sign
   const link = createLink();
   world.core.accept(link.agent);
   const token = await side.trust.storedStateToken(side.node, "nonce", undefined);
-  link.coordinator.send({ type: "askHeld", token, offset: 0 });
+  link.coordinator.send({ type: "storedStateRequest", token, offset: 0 });
   await new Promise<void>((resolve) => link.coordinator.onClose(() => resolve()));
   expect(link.agent.sent.map(({ type }) => type)).toEqual(["challenge", "refuse"]);
   expect(side.node.id).toBe(NODE_ID);

@@ -39,7 +39,7 @@ function problemsIn(views: Partial<ClusterViews>): readonly ClusterProblem[] {
       runs: [],
       coordinatorVersion: "0.1.0",
       isFailoverSuspended: false,
-      pauseOf: () => undefined,
+      coordinatorPauseOf: () => undefined,
       ageMsOf: () => 0,
       dataHintOf: () => undefined,
       ...views,
@@ -81,7 +81,7 @@ test("in a tie, the first problem says that the coordinator changes nothing, and
       nodeView("n2", { presence: "silent", refusal: "refuses it: run as root on n2: repair" }),
     ],
     isFailoverSuspended: true,
-    pauseOf: (id) => ({ reason: "too few nodes accept it", isAcceptedByNode: id === accepting.id }),
+    coordinatorPauseOf: (id) => ({ reason: "too few nodes accept it", isAcceptedByNode: id === accepting.id }),
   });
   expect(
     problems.map(({ subject, severity, remedy }) => [subject.name, severity, remedy.includes("confirm-dead")]),

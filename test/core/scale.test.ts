@@ -50,7 +50,7 @@ describe("scale-to-zero planning", () => {
 
   test("an idle service is not scaled down if it is already scaled down, is at its minimum replicas, or is being updated", () => {
     expect(canScaleDown(stateWith(), serviceOf(stateWith()))).toBe(true);
-    expect(canScaleDown(stateWith(), serviceOf(stateWith({ asleep: 0 })))).toBe(false);
+    expect(canScaleDown(stateWith(), serviceOf(stateWith({ idleReplicas: 0 })))).toBe(false);
     expect(canScaleDown(stateWith(), serviceOf(stateWith({ mode: { kind: "replicated", replicas: 0 } })))).toBe(false);
     const state = stateWith();
     state.rollout.set(ID, { id: ID, state: "updating" } as never);
@@ -74,7 +74,7 @@ describe("sleeping and waking", () => {
   });
 
   test("manually scaling a service that was scaled down for being idle wakes it, even if the replica count is unchanged", () => {
-    const state = stateWith({ asleep: 0 });
+    const state = stateWith({ idleReplicas: 0 });
     const { result, events } = scaleService({ ref: "web", replicas: 3 })(state, { nowMs: 5 } as never);
     expect(desiredReplicas(result)).toBe(3);
     expect(events[0]?.message).toContain("replicas 0 → 3");

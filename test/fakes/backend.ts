@@ -151,17 +151,17 @@ class FakeCluster {
         this.#listeners.add(listener);
         return () => void this.#listeners.delete(listener);
       },
-      messageOf: () => "",
+      statusMessageOf: () => "",
       needsUpgrade: () => false,
-      refusalOf: () => undefined,
-      pauseOf: () => undefined,
+      rejectionReasonOf: () => undefined,
+      coordinatorPauseOf: () => undefined,
       routesBehindMs: () => 0,
     };
   }
 
   #worldOf(state: State, revision: number): World {
     const nodes = [...state.node.values()].filter(({ id }) => !this.behind.has(id));
-    const upToDate = { workApplied: revision, routesApplied: revision };
+    const upToDate = { assignmentsApplied: revision, routesApplied: revision };
     return { ...this.model.world(), state, progress: new Map(nodes.map(({ id }) => [id, upToDate])) };
   }
 
@@ -298,7 +298,7 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
     random,
     hasher,
     nextRunTime: createCalendar(),
-    refusals,
+    auditLog: refusals,
     controllers: () => [refusals.status(), usage.status()],
     backup: createBackups({ snapshot: copy, secretKey, queue, chain, clock }),
     blobs: new BlobStore(imagesFolder),

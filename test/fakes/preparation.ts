@@ -47,7 +47,7 @@ export function areAllOldTasksBroken(
     (task) =>
       task.serviceId === service.id &&
       task.desired === "running" &&
-      task.withdrawal === undefined &&
+      task.deregistration === undefined &&
       isCounted(task) &&
       (hashOf(task.specVersion) !== hashOf(service.version) || task.force < service.force),
   );

@@ -133,8 +133,18 @@ export class WorldModel {
   world(): World {
     const { state, presence, connecting, measured, progress, failoverSuspended, routesGeneration, nowMs } = this;
     const [heardMs, leaving] = [new Map(this.heardMs), new Set(this.leaving)];
-    const silentMs = (id: NodeId): number => nowMs - (heardMs.get(id) ?? nowMs);
-    return { state, presence, connecting, leaving, silentMs, measured, progress, failoverSuspended, routesGeneration };
+    const unresponsiveMs = (id: NodeId): number => nowMs - (heardMs.get(id) ?? nowMs);
+    return {
+      state,
+      presence,
+      connecting,
+      shuttingDown: leaving,
+      unresponsiveMs,
+      metrics: measured,
+      progress,
+      failoverSuspended,
+      routesGeneration,
+    };
   }
 
   node(name: string, labels: Record<string, string> = {}): NodeId {
@@ -195,7 +205,7 @@ export class WorldModel {
     const status = this.state.nodeStatus.get(id);
     if (status === undefined) return;
     const lostAtMs = [...status.lostAtMs, this.nowMs].slice(-5);
-    this.state.nodeStatus.set(id, { ...status, unseenSinceMs: this.nowMs, lostAtMs });
+    this.state.nodeStatus.set(id, { ...status, lastSeenAtMs: this.nowMs, lostAtMs });
   }
 
   /** Marks a lost node as ready again. */
@@ -205,7 +215,7 @@ export class WorldModel {
     this.heardMs.delete(id);
     const status = this.state.nodeStatus.get(id);
     if (status === undefined) return;
-    const { unseenSinceMs: _since, ...otherFields } = status;
+    const { lastSeenAtMs: _since, ...otherFields } = status;
     this.state.nodeStatus.set(id, otherFields);
   }
 
@@ -283,20 +293,20 @@ export class WorldModel {
   requestRollout(name: string, request: "pause" | "resume" | "promote"): void {
     const service = this.state.service.get(name);
     if (service === undefined) expect.fail(`there is no ${name}`);
-    const { paused, promotions, resumes } = service.asked ?? { paused: false, promotions: 0, resumes: 0 };
+    const { paused, promotions, resumes } = service.rolloutRequest ?? { paused: false, promotions: 0, resumes: 0 };
     const asked = {
       pause: { paused: true, promotions, resumes },
       resume: { paused: false, promotions, resumes: resumes + 1 },
       promote: { paused, promotions: promotions + 1, resumes },
     }[request];
-    this.state.service.set(name, { ...service, asked });
+    this.state.service.set(name, { ...service, rolloutRequest: asked });
   }
 
   /** Simulates a user's rollback to an earlier version. */
   rollBack(name: string, to: number): void {
     const service = this.state.service.get(name);
     if (service === undefined) expect.fail(`there is no ${name}`);
-    const { asked: _asked, isAutoRollback: _isAuto, version: previousVersion, ...otherFields } = service;
+    const { rolloutRequest: _asked, isAutoRollback: _isAuto, version: previousVersion, ...otherFields } = service;
     const changeReason = `rolled back by request: version ${previousVersion} → ${to}`;
     this.state.service.set(name, { ...otherFields, version: to, previousVersion, isRollback: true, changeReason });
   }
@@ -362,7 +372,7 @@ export class WorldModel {
   }
 
   live(name: string): Task[] {
-    return this.tasks(name).filter((task) => task.desired === "running" && task.withdrawal === undefined);
+    return this.tasks(name).filter((task) => task.desired === "running" && task.deregistration === undefined);
   }
 
   /** Returns the service's running tasks on nodes that are not lost. */

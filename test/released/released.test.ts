@@ -24,7 +24,7 @@ const FIRST_RELEASE: Readonly<Record<string, string>> = {
   secretValue: "0.2.0",
   volumeTransfer: "0.2.0",
   volumeBackup: "0.2.0",
-  volumeCopy: "0.2.0",
+  volumeReplica: "0.2.0",
   image: "0.2.0",
 };
 

@@ -121,10 +121,10 @@ test.each(STORED)(
     await run(cluster, storeUnchecked(spec));
     await run(cluster, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
     expect(running(host, "shop_web")).toHaveLength(2);
-    expect(cluster.running?.coordinator.messageOf(host.id)).toContain(message);
+    expect(cluster.running?.coordinator.statusMessageOf(host.id)).toContain(message);
     expect(errors).toEqual([expect.stringContaining(message)]);
     await run(cluster, removeStack({ name: "ci", volumes: false }));
     expect(cluster.state.task.size).toBe(2);
-    expect(cluster.running?.coordinator.messageOf(host.id)).toBe("");
+    expect(cluster.running?.coordinator.statusMessageOf(host.id)).toBe("");
   },
 );

@@ -77,9 +77,9 @@ test("when two coordinators compete, the one accepted by two of three nodes keep
 
 test("when a node rejects the coordinator, the command that repairs the node appears in the node's status message and in a single event", () => {
   const { cluster, first } = split(3);
-  const refusal = cluster.running?.coordinator.refusalOf(first.id);
+  const refusal = cluster.running?.coordinator.rejectionReasonOf(first.id);
   expect(refusal).toContain("run as root on n1: cd /var/lib/davit && rm -rf epoch.json work.json routes.json");
-  expect(cluster.running?.coordinator.messageOf(first.id)).toBe(refusal);
+  expect(cluster.running?.coordinator.statusMessageOf(first.id)).toBe(refusal);
   const events = cluster.machine.file.events.filter(({ type }) => type === "node.refused");
   expect(events.map(({ message }) => message)).toEqual([`n1 ${refusal}`]);
 });
@@ -92,7 +92,7 @@ test("a node that was repaired after rejecting its coordinator accepts new tasks
   expect(first.core?.assignments.position?.epoch).toBeGreaterThan(cluster.running?.epoch ?? Infinity);
   repair(first);
   cluster.run(30_000);
-  expect(cluster.running?.coordinator.refusalOf(first.id)).toBeUndefined();
+  expect(cluster.running?.coordinator.rejectionReasonOf(first.id)).toBeUndefined();
   expect(deployEverywhere(cluster)).toEqual(["n1", "n2", "n3"]);
 });
 
@@ -113,8 +113,11 @@ test("when two nodes each accept a different coordinator, both coordinators wait
   const { cluster, old, first } = split(2);
   const before = containersOf(cluster);
   expect([cluster.machine.refused, old.refused]).toEqual([undefined, undefined]);
-  expect(old.running?.coordinator.messageOf(first.id)).toContain("(1 of 2 do; refused by n2)");
-  expect(cluster.nodes.map(({ id }) => old.running?.coordinator.pauseOf(id)?.isAcceptedByNode)).toEqual([true, false]);
+  expect(old.running?.coordinator.statusMessageOf(first.id)).toContain("(1 of 2 do; refused by n2)");
+  expect(cluster.nodes.map(({ id }) => old.running?.coordinator.coordinatorPauseOf(id)?.isAcceptedByNode)).toEqual([
+    true,
+    false,
+  ]);
   expect(deployEverywhere(cluster, old)).toEqual([]);
   expect(deployEverywhere(cluster)).toEqual([]);
   expect(containersOf(cluster)).toEqual(before);

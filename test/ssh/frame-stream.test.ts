@@ -78,12 +78,12 @@ test("incoming frames are delivered in order, however the bytes are split", asyn
       if (frames.length === 2) resolve();
     });
   });
-  wire.duplex.push('{"type":"beat","se');
-  wire.duplex.push('q":1}\n{"type":"beat","seq":2}\n');
+  wire.duplex.push('{"type":"heartbeat","se');
+  wire.duplex.push('q":1}\n{"type":"heartbeat","seq":2}\n');
   await got;
   expect(frames).toEqual([
-    { type: "beat", seq: 1 },
-    { type: "beat", seq: 2 },
+    { type: "heartbeat", seq: 1 },
+    { type: "heartbeat", seq: 2 },
   ]);
 });
 

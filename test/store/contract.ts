@@ -14,7 +14,7 @@ export function put(id: string, index = 1): Change {
 }
 
 export function commitOf(epoch: number, changes: readonly Change[], more: Partial<Commit> = {}): Commit {
-  return { epoch, atMs: 1, changes, guards: [], events: [], audit: [], ...more };
+  return { epoch, atMs: 1, changes, preconditions: [], events: [], audit: [], ...more };
 }
 
 const event: EventDraft = { type: "a.b", subject: { kind: "service", id: "s", name: "s" }, message: "m" };
@@ -81,16 +81,16 @@ export function describeStore(
     test("a store rejects the whole commit if one precondition fails, where index 0 means that the record must not exist", async () => {
       const store = await openWithEpoch(newPlace());
       const guard = (id: string, index: number) => ({ kind: "registryLogin", id, index }) as const;
-      await settle(store.commit(commitOf(1, [put("a")], { guards: [guard("a", 0)] })));
+      await settle(store.commit(commitOf(1, [put("a")], { preconditions: [guard("a", 0)] })));
       for (const wrong of [guard("a", 0), guard("a", 2), guard("b", 1)]) {
-        const commit = commitOf(1, [put("a", 2), put("b")], { guards: [wrong], events: [event] });
+        const commit = commitOf(1, [put("a", 2), put("b")], { preconditions: [wrong], events: [event] });
         await expect(settle(store.commit(commit))).rejects.toMatchObject({ code: "out_of_sequence" });
       }
       const loaded = await settle(store.load());
       expect([...loaded.state.registryLogin.values()].map(({ index }) => index)).toEqual([1]);
       expect(loaded.revision).toBe(1);
       expect((await settle(store.events(0, 10))).events).toEqual([]);
-      await settle(store.commit(commitOf(1, [put("a", 2)], { guards: [guard("a", 1), guard("b", 0)] })));
+      await settle(store.commit(commitOf(1, [put("a", 2)], { preconditions: [guard("a", 1), guard("b", 0)] })));
       expect((await settle(store.load())).revision).toBe(2);
     });
 

@@ -27,7 +27,7 @@ async function main(): Promise<void> {
   await store.beginEpoch({ epoch, nonce: String(process.pid) });
   for (let index = left + 1; index <= left + Number(count); index++) {
     const event = { type: "a.b", subject: { kind: "service", id: "s", name: "s" }, message: String(index) };
-    await store.commit({ epoch, atMs: 1, changes: pair(index), guards: [], events: [event], audit: [] });
+    await store.commit({ epoch, atMs: 1, changes: pair(index), preconditions: [], events: [event], audit: [] });
     writeSync(1, `ack ${index}\n`);
   }
   await store.close();

@@ -68,7 +68,7 @@ async function fill(store: Store): Promise<number> {
     for (let at = 1; at < 100; at++) {
       const record = { id: `login-${at}`, index: 1, username: "x".repeat(100_000), sealedPassword: "" };
       const changes = [{ op: "put", kind: "registryLogin", record }] as const;
-      await store.commit({ epoch: 1, atMs: 1, changes, guards: [], events: [], audit: [] });
+      await store.commit({ epoch: 1, atMs: 1, changes, preconditions: [], events: [], audit: [] });
       stored = at;
     }
   };
@@ -137,7 +137,7 @@ describe("durability of acknowledged commits", () => {
         (id) =>
           ({ op: "put", kind: "registryLogin", record: { id, index, username: "", sealedPassword: "" } }) as const,
       );
-      await store.commit({ epoch: 1, atMs: 1, changes, guards: [], events: [], audit: [] });
+      await store.commit({ epoch: 1, atMs: 1, changes, preconditions: [], events: [], audit: [] });
     }
     const wal = join(source, "davit.db-wal");
     const pageBytes = readFileSync(wal).readUInt32BE(8);
@@ -178,7 +178,7 @@ describe("durability of acknowledged commits", () => {
         record: { id: "login-1", index: 2, username: "", sealedPassword: "" },
       } as const;
       execFileSync("mount", ["-o", "remount,size=6m", dir]);
-      await store.commit({ epoch: 1, atMs: 1, changes: [smaller], guards: [], events: [], audit: [] });
+      await store.commit({ epoch: 1, atMs: 1, changes: [smaller], preconditions: [], events: [], audit: [] });
       expect((await store.load()).state.registryLogin.get("login-1")?.index).toBe(2);
       await store.close().catch(() => undefined);
     } finally {

@@ -203,7 +203,7 @@ describe("a database without its write-ahead log", () => {
 
   test("a database without its write-ahead log opens when the user accepts losing recent changes, and opens normally afterwards", async () => {
     const dataDir = await copiedAlone();
-    const { store } = await openStore({ dataDir, clock: { nowMs: () => 1 }, acceptsLoss: true });
+    const { store } = await openStore({ dataDir, clock: { nowMs: () => 1 }, allowLostChanges: true });
     expect((await store.load()).chain).toEqual([{ epoch: 1, nonce: "a" }]);
     await store.beginEpoch({ epoch: 2, nonce: "b" });
     await store.close();
@@ -227,7 +227,7 @@ describe("a database without its write-ahead log", () => {
     migrate(old, MIGRATIONS.slice(0, -1), () => undefined);
     old.exec("INSERT INTO epoch (epoch, nonce, at_ms) VALUES (1, 'a', 1); PRAGMA user_version = 1");
     old.close();
-    const { store } = await openStore({ dataDir: dir, clock: { nowMs: () => 1 }, acceptsLoss: true });
+    const { store } = await openStore({ dataDir: dir, clock: { nowMs: () => 1 }, allowLostChanges: true });
     await store.close();
     const snapshot = newDir();
     copyFileSync(`${path}.schema-${VERSIONS.at(-2)}`, join(snapshot, "davit.db"));

@@ -221,12 +221,12 @@ export class AgentCore implements SessionShared {
 
   /**
    * Runs until `signal` aborts: connects to Docker, reconciles tasks, follows Docker's events, and reconnects when
-   * needed. A "called" frame reports to the coordinator which scale-to-zero services have waiting requests or recent
+   * needed. An "activity" frame reports to the coordinator which scale-to-zero services have waiting requests or recent
    * traffic.
    */
   async run(signal: AbortSignal): Promise<void> {
     this.#ports.activity?.start(
-      (waiting, active) => this.sendFrame({ type: "called", waiting, active }),
+      (waiting, active) => this.sendFrame({ type: "activity", waiting, active }),
       () => this.#network.wake(),
     );
     // Apply the stored network configuration before the first request to Docker.
@@ -280,7 +280,7 @@ export class AgentCore implements SessionShared {
     return new Promise((resolve) => {
       this.#resolveKeptImages = resolve;
       this.clock.after(KEPT_IMAGES_TIMEOUT_MS, () => resolve(undefined));
-      this.sendFrame({ type: "wantKeptImages" });
+      this.sendFrame({ type: "keptImagesRequest" });
     });
   }
 
@@ -336,12 +336,12 @@ export class AgentCore implements SessionShared {
     return this.#ports.signer.sign(welcomeClaims(this.nodeId, challenge, nowMs));
   }
 
-  /** Returns the node's facts, with the current network error as `networkTrouble`. */
+  /** Returns the node's facts, with the current network error. */
   async nodeFacts(): Promise<Welcome["node"]> {
     const hostFacts = await this.#ports.nodeFacts();
     const facts = { ...hostFacts, ...(this.#conditions?.addTo(this.#outage.facts) ?? this.#outage.facts) };
     const { problem } = this.#network;
-    return problem === undefined ? facts : { ...facts, networkTrouble: problem };
+    return problem === undefined ? facts : { ...facts, networkError: problem };
   }
 
   statuses(): readonly TaskStatus[] {

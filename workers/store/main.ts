@@ -27,14 +27,11 @@ function handleRequest(request: StoreRequest): StoreReply {
   }
 }
 
-/**
- * Runs one request. "recordRefusals" writes denied API requests to the audit log. `acceptsLoss` allows opening a
- * database whose write-ahead log is missing.
- */
+/** Runs one request. "recordRefusals" writes denied API requests to the audit log. */
 function run(request: StoreRequest): unknown {
   if (request.call === "open") {
     path = `${request.dataDir}/davit.db`;
-    database = new StoreDatabase(request.dataDir, request.acceptsLoss);
+    database = new StoreDatabase(request.dataDir, request.allowLostChanges);
     return database.pragmas();
   }
   if (request.call === "downgrade") return downgradeDatabase(request.dataDir, request.toVersion);

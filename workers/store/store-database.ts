@@ -23,6 +23,7 @@ import { MIGRATIONS } from "../../src/store/migrations.ts";
 import { savePreMigrationDatabase, addEpochToPreMigrationDatabases } from "./pre-migration.ts";
 import { adoptEpochs, readChain } from "./epochs.ts";
 import { lockFile } from "./file-lock.ts";
+import { parseRecord } from "./stored-names.ts";
 import { hasWriteAheadLog, markClosed, markInUse, throwIfLogIsNeeded, withoutMark } from "./wal-mark.ts";
 import { migrate, migrateBack } from "./migrate.ts";
 import { createPrivateFile, restrictPermissions } from "./private-files.ts";
@@ -63,11 +64,11 @@ export class StoreDatabase {
    */
   #rowsSinceTrim = TRIM_INTERVAL_ROWS;
 
-  constructor(dataDir: string, acceptsLoss = false) {
+  constructor(dataDir: string, allowLostChanges = false) {
     this.#path = join(dataDir, "davit.db");
     this.#unlock = lockFile(join(dataDir, "lock"));
     try {
-      this.#database = openDatabase(this.#path, acceptsLoss);
+      this.#database = openDatabase(this.#path, allowLostChanges);
       migrate(this.#database, MIGRATIONS, (version) => savePreMigrationDatabase(this.#database, this.#path, version));
     } catch (error) {
       this.#unlock();
@@ -85,7 +86,7 @@ export class StoreDatabase {
       const rows = this.#statement(`SELECT record FROM ${TABLES[kind].table} ORDER BY id`).all() as {
         record: string;
       }[];
-      return [kind, rows.map((row) => JSON.parse(row.record) as RecordKinds[RecordKind])] as const;
+      return [kind, rows.map((row) => parseRecord(kind, row.record))] as const;
     });
     const chain = readChain(this.#database);
     const settings = this.#statement("SELECT name, value FROM setting").all() as { name: string; value: string }[];
@@ -113,7 +114,7 @@ export class StoreDatabase {
     return this.#database.transaction(() => {
       const newest = this.#newestEpoch();
       if (commit.epoch !== newest) throw staleCoordinatorError(commit.epoch, newest);
-      for (const precondition of commit.guards) this.#checkPrecondition(precondition);
+      for (const precondition of commit.preconditions) this.#checkPrecondition(precondition);
       const revision = this.#revision() + 1;
       this.#statement("UPDATE meta SET revision = ?").run(revision);
       for (const change of commit.changes) this.#apply(change);
@@ -269,7 +270,7 @@ function staleCoordinatorError(ownEpoch: number, newest: number): DavitError {
   );
 }
 
-function openDatabase(path: string, acceptsLoss: boolean): Database {
+function openDatabase(path: string, allowLostChanges: boolean): Database {
   const isNew = !existsSync(path);
   createPrivateFile(path);
   restrictPermissions(path);
@@ -300,7 +301,7 @@ function openDatabase(path: string, acceptsLoss: boolean): Database {
         },
       );
   }
-  if (!hasLog && !acceptsLoss) throwIfLogIsNeeded(database, path);
+  if (!hasLog && !allowLostChanges) throwIfLogIsNeeded(database, path);
   markClosed(database); // Clear the in-use mark, so that pre-migration databases lack it.
   return database;
 }

@@ -2,6 +2,7 @@
 // stored as JSON. Pure.
 
 import type { RecordKind, RecordKinds } from "../../src/core/model/records.ts";
+import { serializeRecord } from "./stored-names.ts";
 
 export type Cell = string | number | null;
 
@@ -53,7 +54,7 @@ export const TABLES: { readonly [Kind in RecordKind]: Table<Kind> } = {
   },
   nodeStatus: {
     table: "node_status",
-    columns: { boot_id: ({ bootId }) => bootId, unseen_since_ms: ({ unseenSinceMs }) => unseenSinceMs ?? null },
+    columns: { boot_id: ({ bootId }) => bootId, unseen_since_ms: ({ lastSeenAtMs }) => lastSeenAtMs ?? null },
   },
   volume: {
     table: "volume",
@@ -64,13 +65,13 @@ export const TABLES: { readonly [Kind in RecordKind]: Table<Kind> } = {
   volumeDeletion: { table: "volume_deletion", columns: {} },
   volumeTransfer: { table: "volume_transfer", columns: {} },
   volumeBackup: { table: "volume_backup", columns: {} },
-  volumeCopy: { table: "volume_copy", columns: {} },
+  volumeReplica: { table: "volume_copy", columns: {} },
   image: { table: "image", columns: {} },
   network: {
     table: "network",
     columns: { name: ({ name }) => name, stack: ({ stack }) => stack ?? null, idx: ({ index }) => index },
   },
-  freedAddress: { table: "freed_address", columns: {} },
+  quarantinedAddress: { table: "freed_address", columns: {} },
   configFile: { table: "config_file", columns: {} },
   secret: {
     table: "secret",
@@ -107,5 +108,5 @@ export function putSql(kind: RecordKind): string {
 /** Returns the parameter values for `putSql`. */
 export function putValues<Kind extends RecordKind>(kind: Kind, record: RecordKinds[Kind]): Cell[] {
   const columns: Table<Kind>["columns"] = TABLES[kind].columns;
-  return [record.id, ...Object.values(columns).map((read) => read(record)), JSON.stringify(record)];
+  return [record.id, ...Object.values(columns).map((read) => read(record)), serializeRecord(kind, record)];
 }

@@ -129,13 +129,7 @@ function snapshotView({ atMs, ...rest }: Snapshot): SnapshotView {
 export function volumeBackupView(state: State, volume: Volume): VolumeBackupView | undefined {
   const record = state.volumeBackup.get(volume.id);
   if (volume.perReplica === true || (record === undefined && volume.backup === undefined)) return undefined;
-  const {
-    last: lastBackup,
-    verified: lastVerification,
-    due: dueTimes,
-    run,
-    failed: failuresByKind = {},
-  } = record ?? {};
+  const { lastBackup, lastVerification, nextRuns: dueTimes, run, lastFailures: failuresByKind = {} } = record ?? {};
   const failures = Object.entries(failuresByKind).map(([kind, { atMs, message }]) => {
     return { kind: kind as BackupRun["kind"], at: iso(atMs), message };
   });

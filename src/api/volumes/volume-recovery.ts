@@ -36,9 +36,9 @@ export function recoveryHandlers(deps: ApiDependencies) {
       return volumeView(backend.world().state, result);
     },
     "POST /v1/volumes/{ref}/use": async ({ params, body: { node }, actor, ifMatch }) => {
-      const { id, name, stack, replacedIn } = find(params.ref);
+      const { id, name, stack, originalName } = find(params.ref);
       requireStackAccess(deps, actor, "volume.use", stack);
-      if (replacedIn !== undefined) requireStackAccess(deps, actor, "volume.use", find(replacedIn).stack);
+      if (originalName !== undefined) requireStackAccess(deps, actor, "volume.use", find(originalName).stack);
       const names = [...backend.world().state.volume.values()].map((volume) => volume.name);
       const missing = await backend.missingVolumes(nodeWithStaleData(backend.world(), { ref: id, node }).id, names);
       const use = useVolumeData({ ref: id, node, worldOf, namesOnNode: new Set(names).difference(new Set(missing)) });
@@ -66,7 +66,11 @@ export function recoveryHandlers(deps: ApiDependencies) {
 async function checkCopies({ backend }: ApiDependencies, { id, name }: Volume): Promise<boolean> {
   const { state, presence } = backend.world();
   const replica = volumeReplicaOf(state, id);
-  if (replica?.atMs === undefined || replica.arrivedAtMs !== undefined || presence.get(replica.nodeId) !== "ready")
+  if (
+    replica?.snapshotAtMs === undefined ||
+    replica.stagedAtMs !== undefined ||
+    presence.get(replica.nodeId) !== "ready"
+  )
     return false;
   const primaryNodeId = primaryNodeOf(state, replica);
   const isPrimaryReady = primaryNodeId !== undefined && presence.get(primaryNodeId) === "ready";

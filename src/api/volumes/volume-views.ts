@@ -22,7 +22,7 @@ import { volumeBackupView } from "./volume-backups.ts";
  * `replacedIn` is set if this volume holds the data that an import or restore replaced; it names the original volume.
  */
 export function volumeView(state: State, volume: Volume): VolumeView {
-  const { id, name, stack, driver, external, index, replica, replacedIn } = volume;
+  const { id, name, stack, driver, external, index, replica, originalName } = volume;
   const { nodeIds: ids = [] } = state.volumePin.get(id) ?? {};
   const staleNodeIds = staleDataNodesOf(state, volume);
   const removedNodeIds = ids.filter((nodeId) => !state.node.has(nodeId));
@@ -41,7 +41,7 @@ export function volumeView(state: State, volume: Volume): VolumeView {
     nodes: ids.flatMap((nodeId) => state.node.get(nodeId)?.name ?? []),
     ...(removedNodes.length === 0 ? {} : { removedNodes }),
     ...(staleNodeIds.length === 0 ? {} : { oldOn: staleNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
-    ...(replacedIn === undefined ? {} : { replaced: { volume: replacedIn, at: iso(volume.createdAtMs) } }),
+    ...(originalName === undefined ? {} : { replaced: { volume: originalName, at: iso(volume.createdAtMs) } }),
     ...historyFields(state, volume),
     ...optionalField("copy", replicaView(state, volume)),
     ...optionalField("transfer", transferView(state, volume)),
@@ -56,15 +56,15 @@ function historyFields(
   volume: Volume,
 ): Pick<VolumeView, "lastUsed" | "hold" | "isMissing" | "noCopyReason"> {
   const {
-    oldUsedAtMs = {},
+    staleUsedAtMs = {},
     isMissing,
     noReplicaReason,
     nodeIds = [],
-    old = [],
+    staleNodeIds = [],
     conflict,
   } = state.volumePin.get(volume.id) ?? {};
-  const lastUsed = [...(conflict === undefined ? [] : nodeIds), ...old].flatMap((nodeId) => {
-    const atMs = oldUsedAtMs[nodeId];
+  const lastUsed = [...(conflict === undefined ? [] : nodeIds), ...staleNodeIds].flatMap((nodeId) => {
+    const atMs = staleUsedAtMs[nodeId];
     return atMs === undefined ? [] : [{ node: nodeName(state, nodeId), at: iso(atMs) }];
   });
   return {
@@ -78,10 +78,10 @@ function historyFields(
 function replicaView(state: State, { id }: Volume): VolumeView["copy"] {
   const replica = volumeReplicaOf(state, id);
   if (replica === undefined) return undefined;
-  const { nodeId, atMs, failure } = replica;
+  const { nodeId, snapshotAtMs, failure } = replica;
   return {
     node: nodeName(state, nodeId),
-    ...(atMs === undefined ? {} : { at: iso(atMs) }),
+    ...(snapshotAtMs === undefined ? {} : { at: iso(snapshotAtMs) }),
     ...optionalField("message", failure),
   };
 }
@@ -90,19 +90,18 @@ function replicaView(state: State, { id }: Volume): VolumeView["copy"] {
 function transferView(state: State, { id }: Volume): VolumeView["transfer"] {
   const transfer = transferOf(state, id);
   if (transfer === undefined) return undefined;
-  const { from, to, isHeld = false, failure, failedTries } = transfer;
+  const { from, to, isLocked = false, failure, failedTries } = transfer;
   return {
     ...(from === undefined ? {} : { from: nodeName(state, from) }),
     to: nodeName(state, to),
-    isHeld,
+    isHeld: isLocked,
     ...optionalField("message", upgradeWaitReason(state, transfer) ?? failure),
     ...optionalField("failedTries", failedTries),
   };
 }
 
 /**
- * Returns the sizes of volumes, querying each node once and all nodes in parallel. Data on removed nodes is omitted. A
- * volume's `volumePin` record lists the nodes with its current data and with stale data (`old`).
+ * Returns the sizes of volumes, querying each node once and all nodes in parallel. Data on removed nodes is omitted.
  */
 export async function volumeSizes(
   { backend }: ApiDependencies,
@@ -111,7 +110,7 @@ export async function volumeSizes(
   const { state } = backend.world();
   const volumeNamesByNode = new Map<NodeId, string[]>();
   for (const { id, name } of volumes) {
-    const { nodeIds = [], old: staleNodeIds = [], isMissing } = state.volumePin.get(id) ?? {};
+    const { nodeIds = [], staleNodeIds = [], isMissing } = state.volumePin.get(id) ?? {};
     for (const nodeId of [...(isMissing === true ? [] : nodeIds), ...staleNodeIds])
       if (state.node.has(nodeId)) volumeNamesByNode.set(nodeId, [...(volumeNamesByNode.get(nodeId) ?? []), name]);
   }
@@ -142,7 +141,7 @@ export async function volumeSizes(
  */
 export function volumeDeletionViews(world: World): readonly VolumeDeletionView[] {
   return [...world.state.volumeDeletion.values()]
-    .flatMap(({ id: volume, stack, askedAtMs: requestedAtMs, copies: targets }) => {
+    .flatMap(({ id: volume, stack, requestedAtMs, targets: targets }) => {
       const relevantTargets = targets.filter(({ wasUsed, failure }) => wasUsed === true || failure !== undefined);
       const nodes = relevantTargets.map((target) => ({
         node: nodeName(world.state, target.nodeId),

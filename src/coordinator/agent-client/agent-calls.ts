@@ -68,7 +68,7 @@ export function createAgentCalls(client: AgentClient): AgentCalls {
     exec: (node, taskId, query) => client.frames(node, "exec", { taskId, query }),
     taskStream: (node, taskId, request) => openTaskStream(client, node, taskId, request),
     state: (node) => client.json(node, "state", {}, STATE_TIMEOUT_MS),
-    trafficStats: (node) => client.json(node, "ingressFigures", {}, STATS_TIMEOUT_MS),
+    trafficStats: (node) => client.json(node, "trafficStats", {}, STATS_TIMEOUT_MS),
     usage: (node) => client.json(node, "usage", {}, STATS_TIMEOUT_MS),
     accessLog: (node, query, onLine, signal) => client.lines(node, "accessLog", { query }, onLine, signal),
     measurePeer: (node, peer, withStream) =>

@@ -1,7 +1,6 @@
 // Sends a node's assignments (the tasks that it must run) over one session, as deltas against the agent's version.
 // Small changes are sent immediately. A large change is split into parts, and the next part is sent only after the
-// agent has stored the previous one. The frames have the type "work". In the agent's welcome frame, `held` is the
-// version that it has stored, and `heldHashes` are the hashes of its sections.
+// agent has stored the previous one.
 
 import type { TaskId } from "../../core/model/ids.ts";
 import type { TaskStatus } from "../../core/model/records.ts";
@@ -44,7 +43,10 @@ export class AssignmentSender {
 
   constructor(
     input: AssignmentSenderInput,
-    { held: storedVersion, heldHashes: storedHashes }: Pick<Welcome, "held" | "heldHashes">,
+    {
+      assignmentsVersion: storedVersion,
+      assignmentHashes: storedHashes,
+    }: Pick<Welcome, "assignmentsVersion" | "assignmentHashes">,
   ) {
     this.#input = input;
     this.#sentVersion = storedVersion;
@@ -85,7 +87,7 @@ export class AssignmentSender {
     const sentVersion = isLast ? target : (base ?? target);
     if (!isLast && this.#isAgentAhead()) return this.resync();
     const baseFields = base === undefined ? { known: knownStatuses } : { base };
-    this.#input.send({ type: "work", delta: { ...sentVersion, ...baseFields, put, drop } });
+    this.#input.send({ type: "assignments", delta: { ...sentVersion, ...baseFields, put, drop } });
     for (const [key, section] of Object.entries(put)) this.#sentHashes.set(key, section.hash);
     for (const key of drop) this.#sentHashes.delete(key);
     this.#sentVersion = sentVersion;

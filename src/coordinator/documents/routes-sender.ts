@@ -50,9 +50,8 @@ export class RoutesSender {
 
   constructor(input: RoutesSenderInput, stored: Welcome["routes"]) {
     this.#input = input;
-    this.#sentVersion = stored?.held;
-    // `held` is the routes version that the agent has stored. The cache key also includes the hashes, because a
-    // restarted agent may lack sections that it had only in memory.
+    this.#sentVersion = stored?.version;
+    // The cache key also includes the hashes, because a restarted agent may lack sections that it had only in memory.
     this.#cacheKey = stored === undefined ? "" : JSON.stringify(stored);
     this.#sentHashes = Object.fromEntries(Object.entries(stored?.hashes ?? {}).map(([key, hash]) => [key, { hash }]));
   }

@@ -26,7 +26,7 @@ export type AgentUpgradesInput = {
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
   readonly binaryFor: AgentBinaries;
   readonly agentShell: (node: Node) => HostCommands;
-  readonly coordinator: Pick<Coordinator, "connectionStatusOf" | "messageOf">;
+  readonly coordinator: Pick<Coordinator, "connectionStatusOf" | "statusMessageOf">;
 };
 
 export class AgentUpgrades {
@@ -113,7 +113,7 @@ export class AgentUpgrades {
         const reason =
           sessionCount > sessionsBefore
             ? "its agent is connected, but its network is not ready"
-            : `its agent does not answer: ${coordinator.messageOf(id)}`;
+            : `its agent does not answer: ${coordinator.statusMessageOf(id)}`;
         throw new DavitError(
           "timeout",
           `${name} is not ready ${READY_TIMEOUT_MS / 1_000} s after its upgrade: ${reason}`,

@@ -138,7 +138,7 @@ export class HostCleanupController extends Controller {
       const removedNode = state.removedNode.get(id);
       if (removedNode?.cleanup === undefined) return { changes: [], result: undefined };
       const { cleanup, ...rest } = removedNode;
-      const record = isClean ? rest : { ...rest, cleanup: { ...cleanup, givenUp: message } };
+      const record = isClean ? rest : { ...rest, cleanup: { ...cleanup, abortReason: message } };
       return {
         changes: [{ op: "put", kind: "removedNode", record }],
         events: [cleanupEvent(removedNode, isClean, message)],
@@ -164,9 +164,9 @@ function retryDelayMs({ removedAtMs }: RemovedNode, nowMs: number): number {
   return Math.min(MAX_RETRY_DELAY_MS, Math.max(MIN_RETRY_DELAY_MS, (nowMs - removedAtMs) * RETRY_DELAY_FRACTION));
 }
 
-/** True if the host still needs cleaning. `givenUp` is set to the last error once davit has stopped retrying. */
+/** True if the host still needs cleaning. `abortReason` is set to the last error once davit has stopped retrying. */
 function isPending({ cleanup }: RemovedNode): boolean {
-  return cleanup !== undefined && cleanup.givenUp === undefined;
+  return cleanup !== undefined && cleanup.abortReason === undefined;
 }
 
 function cleanupEvent({ id, name }: RemovedNode, isClean: boolean, message: string): EventDraft {

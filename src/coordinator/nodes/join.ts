@@ -50,7 +50,7 @@ export type NodeJoinerInput = {
   readonly issuerKeys: () => readonly string[];
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
   readonly binaryFor: AgentBinaries;
-  readonly connections: Pick<Coordinator, "isReady" | "isConnected" | "connectionStatusOf" | "messageOf">;
+  readonly connections: Pick<Coordinator, "isReady" | "isConnected" | "connectionStatusOf" | "statusMessageOf">;
   /**
    * Pauses the cleanup of removed hosts, because the joining host may be one of them. Returns a function that resumes
    * the cleanup.
@@ -246,7 +246,7 @@ export class NodeJoiner {
         removedNode === undefined ? NO_RECOVERED_DATA : recoverData(state, removedNode, id, outcome.volumes);
       return {
         changes: [{ op: "put", kind: "node", record: node }, ...recovered.changes],
-        guards: [{ kind: "node", id, index: 0 }],
+        preconditions: [{ kind: "node", id, index: 0 }],
         events: [
           {
             ...nodeEvent(state, id, "node.joined", `joined as ${node.name}`),
@@ -268,7 +268,7 @@ export class NodeJoiner {
       if (clock.bootMs() > deadlineMs) {
         throw new DavitError(
           "timeout",
-          `cannot join ${name}: its agent is running, but did not connect within ${READY_TIMEOUT_MS / 1_000} s: ${connections.messageOf(id) || "no heartbeat arrived"}`,
+          `cannot join ${name}: its agent is running, but did not connect within ${READY_TIMEOUT_MS / 1_000} s: ${connections.statusMessageOf(id) || "no heartbeat arrived"}`,
           {
             hint: `davit node ls shows when it is ready; on the host: journalctl -u davit-agent`,
           },
@@ -310,11 +310,11 @@ export class NodeJoiner {
   }
 
   #reserveSubnet(pool: string): string {
-    const { node: nodes, freedAddress } = this.#input.queue.state;
+    const { node: nodes, quarantinedAddress } = this.#input.queue.state;
     const usedSubnets = new Set([
       ...this.#reservedSubnets,
       ...[...nodes.values()].map((node) => node.subnet),
-      ...freedAddress.keys(),
+      ...quarantinedAddress.keys(),
     ]);
     const subnet = nextSubnet(parseCidr(pool), usedSubnets);
     if (subnet === undefined)

@@ -12,10 +12,7 @@ import { resolveTarget } from "../../ssh/config/resolve.ts";
 import { STATE_DIR } from "../../ssh/paths.ts";
 import type { SshConnections } from "../host-operations.ts";
 
-/**
- * The file "work.json" holds the node's assignments (the tasks that it must run). In the result, `isDriven` means that
- * a coordinator is connected, and `copies` lists the coordinator's state backups on the node.
- */
+/** The file "work.json" holds the node's assignments (the tasks that it must run). */
 export async function readLegacyAgentState(
   { clusterKey, handshakeLimits }: Omit<SshConnections, "links">,
   node: Node,
@@ -31,14 +28,14 @@ export async function readLegacyAgentState(
     const routes = await readJson<Routes>(shell, "routes.json");
     return {
       chain: epoch === undefined ? [] : [epoch],
-      isDriven: false,
+      hasCoordinator: false,
       tasks: Object.values(assignments?.sections ?? {}).flatMap(({ content }) =>
         content.kind === "task" ? [content] : [],
       ),
       // The agent reports the statuses when it connects.
       statuses: [],
       routes: Object.values(routes?.sections ?? {}).map(({ content }) => content),
-      copies: [],
+      stateBackups: [],
     };
   } finally {
     close();

@@ -28,12 +28,9 @@ function unreachableNotes(names: readonly string[]): readonly string[] {
   ];
 }
 
-/**
- * `copies` lists the state backups on the node. `newerCopy` names the newest of them, if it is newer than the restored
- * state.
- */
+/** `newerCopy` names the newest of them, if it is newer than the restored state. */
 function nodePreviewOf({ node, report, problem }: NodeQueryResult, restoredVersion: StateBackupVersion): NodePreview {
-  const newestBackup = report?.copies
+  const newestBackup = report?.stateBackups
     .filter((name) => isNewer(name, restoredVersion))
     .sort()
     .at(-1);

@@ -5,6 +5,7 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeStateReport } from "../../core/model/node-state-report.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { AgentFrame } from "../../core/protocol/frames.ts";
+import { STATE_REPORT_NAMES } from "../../core/protocol/wire-names.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { AgentDialer, ControlStream } from "../../ports/node-session.ts";
 import type { Trust } from "../keys/trust.ts";
@@ -21,8 +22,8 @@ export type NodeQueryInput = {
 };
 
 /**
- * Reads a node's stored state, which the protocol calls "held". `tellsHeld` means that the agent supports this query.
- * Rejects with `ssh_failed`, `unavailable` or `unauthenticated`, or with `not_supported` if the agent is too old.
+ * Reads a node's stored state. Rejects with `ssh_failed`, `unavailable` or `unauthenticated`, or with `not_supported`
+ * if the agent is too old.
  */
 async function queryAgent({ dialer, trust, clock }: NodeQueryInput, node: Node): Promise<NodeStateReport> {
   const stream = await dialer.control(node);
@@ -32,7 +33,7 @@ async function queryAgent({ dialer, trust, clock }: NodeQueryInput, node: Node):
     if (challenge.type !== "challenge") throw unexpectedFrameError(node, challenge);
     if (challenge.nodeId !== node.id)
       throw new DavitError("unauthenticated", `the agent at its address is node ${challenge.nodeId}`);
-    if (challenge.tellsHeld !== true)
+    if (challenge.canReportStoredState !== true)
       throw new DavitError(
         "not_supported",
         `its agent (version ${challenge.agentVersion}) is too old to report its tasks`,
@@ -40,11 +41,11 @@ async function queryAgent({ dialer, trust, clock }: NodeQueryInput, node: Node):
     const token = await trust.storedStateToken(node, challenge.nonce, challenge.knownKeys);
     let text = "";
     for (;;) {
-      stream.send({ type: "askHeld", token, offset: text.length });
+      stream.send({ type: "storedStateRequest", token, offset: text.length });
       const part = await frames.next();
-      if (part.type !== "held" || part.offset !== text.length) throw unexpectedFrameError(node, part);
+      if (part.type !== "storedState" || part.offset !== text.length) throw unexpectedFrameError(node, part);
       text += part.data;
-      if (text.length >= part.length || part.data === "") return JSON.parse(text) as NodeStateReport;
+      if (text.length >= part.length || part.data === "") return STATE_REPORT_NAMES.fromSerialized(JSON.parse(text));
     }
   } finally {
     stream.close("query finished");

@@ -191,10 +191,7 @@ function unpack(dataDir: string, { files }: UnpackedBackup): string {
   return directory;
 }
 
-/**
- * Queries all nodes. Throws `conflict` if another coordinator is connected to one of them (`isDriven`), unless `force`
- * is set.
- */
+/** Queries all nodes. Throws `conflict` if another coordinator is connected to one of them, unless `force` is set. */
 async function queryAllNodes(
   { clock, random, dial }: RestorerInput,
   directory: string,
@@ -215,7 +212,7 @@ async function queryAllNodes(
   try {
     for (;;) {
       const results = await queryNodes({ ...connections, trust, clock }, [...state.node.values()]);
-      const connected = results.find(({ report }) => report?.isDriven === true);
+      const connected = results.find(({ report }) => report?.hasCoordinator === true);
       if (connected === undefined || force) return results;
       if (clock.bootMs() - startedMs > LEASE_WAIT_MS)
         throw new DavitError("conflict", `cannot restore: a coordinator is connected to ${connected.node.name}`, {
@@ -261,7 +258,7 @@ async function save(
     subject,
     message,
   }));
-  await store.commit({ epoch, atMs: clock.nowMs(), changes, guards: [], events, audit: [] });
+  await store.commit({ epoch, atMs: clock.nowMs(), changes, preconditions: [], events, audit: [] });
   if (backup !== undefined) await store.putSetting(epoch, RESTORED_FROM_SETTING, backupIdOf(backup.manifest));
   await store.close();
 }

@@ -23,13 +23,13 @@ export class ScaleToZeroController extends Controller {
 
   /**
    * Records an agent's traffic report. `active` lists the services with traffic, and `waiting` those for which
-   * connections are queued. If one of the latter is scaled to zero (`asleep`), it is scaled up.
+   * connections are queued. If one of the latter is scaled to zero, it is scaled up.
    */
   recordActivity(nodeId: NodeId, { waiting, active }: Pick<ActivityFrame, "waiting" | "active">): void {
     const { queue, clock, log } = this.context;
     const nowMs = clock.bootMs();
     for (const id of [...waiting, ...active]) if (queue.state.service.has(id)) this.#lastActivityMs.set(id, nowMs);
-    const toWake = waiting.filter((id) => queue.state.service.get(id)?.asleep !== undefined);
+    const toWake = waiting.filter((id) => queue.state.service.get(id)?.idleReplicas !== undefined);
     const nodeName = queue.state.node.get(nodeId)?.name ?? nodeId;
     if (toWake.length > 0)
       queue

@@ -32,13 +32,13 @@ export class UpToDateServices {
    * skip.
    */
   skipPredicate(world: World, nowMs: number): (id: string) => boolean {
-    const { failoverSuspended, leaving = new Set() } = world;
-    if (failoverSuspended !== this.#failoverSuspended || leaving.symmetricDifference(this.#leaving).size > 0)
+    const { failoverSuspended, shuttingDown = new Set() } = world;
+    if (failoverSuspended !== this.#failoverSuspended || shuttingDown.symmetricDifference(this.#leaving).size > 0)
       this.clear();
     if (world.presence !== this.#presence) this.#invalidateNodes(changedNodes(this.#presence, world.presence));
     this.#presence = world.presence;
     this.#failoverSuspended = failoverSuspended;
-    this.#leaving = leaving;
+    this.#leaving = shuttingDown;
     return (id) => {
       const entry = this.#upToDate.get(id);
       return entry !== undefined && !isDue(entry.wakeAtMs, nowMs);
@@ -122,9 +122,9 @@ export class UpToDateServices {
           break;
         // At most the cluster-wide plans read these records, and those plans were invalidated above.
         case "volumePin":
-        case "volumeCopy":
+        case "volumeReplica":
         case "image":
-        case "freedAddress":
+        case "quarantinedAddress":
         case "configFile":
         case "userToken":
         case "registryLogin":

@@ -51,13 +51,13 @@ export class CoordinatorVotes {
   }
 
   /** If the node refuses this coordinator, returns a message with the command that fixes it. */
-  refusalOf(id: NodeId): string | undefined {
+  rejectionReasonOf(id: NodeId): string | undefined {
     const node = this.#input.queue.state.node.get(id);
     return node !== undefined && this.#votes.get(id) === "refuses" ? describeRefusal(node.name) : undefined;
   }
 
   /** Set while no session may stay open. */
-  pauseOf(id: NodeId): CoordinatorPause | undefined {
+  coordinatorPauseOf(id: NodeId): CoordinatorPause | undefined {
     const reason = this.pauseReason;
     return reason === undefined ? undefined : { reason, isAcceptedByNode: this.#votes.get(id) === "accepts" };
   }

@@ -39,7 +39,7 @@ export interface SessionEvents {
   onActivity(id: NodeId, frame: ActivityFrame): void;
   onProgress(id: NodeId, progress: Partial<NodeProgress>): void;
   /** Called when the node's host starts or stops shutting down. */
-  onLeaving(id: NodeId, isLeaving: boolean): void;
+  onLeaving(id: NodeId, isShuttingDown: boolean): void;
   onClosed(session: NodeSession, reason: string): void;
   /** Called when the agent refuses this coordinator because it has accepted another one. */
   onRefused(id: NodeId, message: string): void;
@@ -183,38 +183,34 @@ export class NodeSession {
     await events.onWelcome(this.node.id, welcome);
   }
 
-  /**
-   * Dispatches a frame from the agent. Frame type "beat" is a heartbeat, "observe" has task statuses, "measured" has
-   * metrics, "called" reports traffic to services, and "leaving" announces a host shutdown. `workApplied` is the
-   * applied revision of the assignments.
-   */
+  /** Dispatches a frame from the agent. */
   #receive(frame: AgentFrame): void {
     const { events } = this.#context;
     const { id } = this.node;
     switch (frame.type) {
-      case "beat":
+      case "heartbeat":
         return this.#renewLease(frame.seq);
-      case "observe":
+      case "taskStatus":
         return events.onTaskStatuses(id, frame);
       case "node":
         return events.onNodeFacts(id, frame.node);
-      case "measured":
+      case "metrics":
         return events.onMetrics(id, frame);
-      case "called":
+      case "activity":
         return events.onActivity(id, frame);
-      case "leaving":
+      case "shuttingDown":
         return events.onLeaving(id, true);
       case "applied":
-        events.onProgress(id, { workApplied: frame.applied.generation });
+        events.onProgress(id, { assignmentsApplied: frame.applied.generation });
         this.#assignments?.confirm(frame.received);
         return frame.routes === undefined ? undefined : this.#routes?.recordProgress(frame.routes);
       case "moreRoutes":
         return this.#routes?.sendNextPart();
       case "resync":
-        return (frame.of === "routes" ? this.#routes : this.#assignments)?.resync();
-      case "wantConfig":
+        return (frame.document === "routes" ? this.#routes : this.#assignments)?.resync();
+      case "configRequest":
         return this.#sendConfigPart(frame);
-      case "wantKeptImages":
+      case "keptImagesRequest":
         return this.#stream.send({ type: "keptImages", images: this.#context.keptImages() });
       case "refuse":
         return this.close(`the agent refused the connection: ${frame.message}`);
@@ -230,8 +226,8 @@ export class NodeSession {
   }
 
   /**
-   * Responds to a heartbeat with a lease renewal ("grant"). Its `work` field is the version of the assignments that the
-   * agent must have.
+   * Responds to a heartbeat with a lease renewal. Its `assignmentsVersion` field is the version of the assignments that
+   * the agent must have.
    */
   #renewLease(seq: number): void {
     const { clock, chain, events } = this.#context;
@@ -241,19 +237,19 @@ export class NodeSession {
     events.onHeartbeat(this.node.id);
     const assignmentsVersion = this.#assignments?.target;
     this.#stream.send({
-      type: "grant",
+      type: "leaseRenewal",
       seq,
       epoch: currentEpoch.epoch,
       nonce: currentEpoch.nonce,
       leaseMs: LEASE_MS,
       issuerTimeMs: clock.nowMs(),
-      ...(assignmentsVersion === undefined ? {} : { work: assignmentsVersion }),
+      ...(assignmentsVersion === undefined ? {} : { assignmentsVersion }),
     });
   }
 
   /** Sends a node whose host is shutting down the number of its tasks that are still moving. */
   sendMovingCount(tasks: number): void {
-    if (this.#closeReason === undefined) this.#stream.send({ type: "moving", tasks });
+    if (this.#closeReason === undefined) this.#stream.send({ type: "shutdownProgress", tasks });
   }
 
   /** Sends the assignments that the agent does not have yet. */
@@ -278,7 +274,7 @@ export class NodeSession {
 
   #sendConfigPart({ config, offset }: ConfigRequest): void {
     const text = this.#context.configOf(this.node.id, config);
-    if (text === undefined) return this.#stream.send({ type: "noConfig", config });
+    if (text === undefined) return this.#stream.send({ type: "configUnavailable", config });
     const data = text.slice(offset, offset + CONFIG_PART_CHARS);
     this.#stream.send({ type: "config", config, offset, length: text.length, data });
   }

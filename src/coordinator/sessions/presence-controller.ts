@@ -30,7 +30,7 @@ export type PresenceControllerInput = {
   /** Tries to reach a silent node through other nodes. Resolves with true if it is connected afterwards. */
   readonly probeThrough: (id: NodeId) => Promise<boolean>;
   /** True if the node's host announced a normal shutdown. */
-  readonly isLeaving: (id: NodeId) => boolean;
+  readonly isShuttingDown: (id: NodeId) => boolean;
   /** True if the node responds but refuses this coordinator. */
   readonly isRefusing?: (id: NodeId) => boolean;
   /** Called when a node's presence changes, or when failover is suspended or resumed. The planner should then run. */
@@ -83,7 +83,7 @@ export class PresenceController extends Controller {
    * A function that returns how long a node has sent no heartbeat. It measures up to now instead of up to the last
    * tick, because timers depend on the result.
    */
-  get silentMs(): (id: NodeId) => number {
+  get unresponsiveMs(): (id: NodeId) => number {
     const table = this.#leases;
     const nowMs = this.context.clock.bootMs();
     return (id) => silenceOf(table, id, nowMs, TICK_MS);
@@ -189,8 +189,11 @@ export class PresenceController extends Controller {
         // Use the time of the evaluation, which is earlier than now if the disk is slow. Round it, because boot time is
         // fractional.
         const evaluatedAtMs = Math.round(clock.nowMs() - (clock.bootMs() - this.#leases.lastTickMs));
-        const { isLeaving, isRefusing } = this.#input;
-        return { ...presenceChanges(state, this.#presence, evaluatedAtMs, isLeaving, isRefusing), result: undefined };
+        const { isShuttingDown, isRefusing } = this.#input;
+        return {
+          ...presenceChanges(state, this.#presence, evaluatedAtMs, isShuttingDown, isRefusing),
+          result: undefined,
+        };
       })
       .then(() => void (this.#lastSaveError = undefined))
       .catch((error: unknown) => {
@@ -212,14 +215,14 @@ export class PresenceController extends Controller {
 }
 
 /**
- * Returns the NodeStatus changes and events for nodes that were lost or have returned. `unseenSinceMs` is set while a
+ * Returns the NodeStatus changes and events for nodes that were lost or have returned. `lastSeenAtMs` is set while a
  * node is lost. Pure.
  */
 export function presenceChanges(
   state: State,
   presence: ReadonlyMap<NodeId, Presence>,
   nowMs: number,
-  isLeaving: (id: NodeId) => boolean,
+  isShuttingDown: (id: NodeId) => boolean,
   isRefusing: (id: NodeId) => boolean = () => false,
 ): { changes: Change[]; events: EventDraft[] } {
   const changes: Change[] = [];
@@ -227,9 +230,9 @@ export function presenceChanges(
   for (const [key, status] of state.nodeStatus) {
     const id: NodeId = asId(key);
     const current = presence.get(id);
-    if (current === "lost" && status.unseenSinceMs === undefined) {
-      const lostAtMs = isLeaving(id) ? status.lostAtMs : [...status.lostAtMs, nowMs].slice(-LOSS_HISTORY_LIMIT);
-      changes.push({ op: "put", kind: "nodeStatus", record: { ...status, unseenSinceMs: nowMs, lostAtMs } });
+    if (current === "lost" && status.lastSeenAtMs === undefined) {
+      const lostAtMs = isShuttingDown(id) ? status.lostAtMs : [...status.lostAtMs, nowMs].slice(-LOSS_HISTORY_LIMIT);
+      changes.push({ op: "put", kind: "nodeStatus", record: { ...status, lastSeenAtMs: nowMs, lostAtMs } });
       const cause = isRefusing(id)
         ? "it refuses this coordinator"
         : "it does not respond, and no other node reaches it";
@@ -238,11 +241,11 @@ export function presenceChanges(
           state,
           id,
           "node.lost",
-          isLeaving(id) ? "is off: its host was shut down" : `is lost: ${cause}. Its tasks start on other nodes`,
+          isShuttingDown(id) ? "is off: its host was shut down" : `is lost: ${cause}. Its tasks start on other nodes`,
         ),
       );
-    } else if (current === "ready" && status.unseenSinceMs !== undefined) {
-      const { unseenSinceMs: _since, ...rest } = status;
+    } else if (current === "ready" && status.lastSeenAtMs !== undefined) {
+      const { lastSeenAtMs: _since, ...rest } = status;
       changes.push({ op: "put", kind: "nodeStatus", record: rest });
       events.push(nodeEvent(state, id, "node.returned", "is back: its running containers are kept"));
     }

@@ -131,7 +131,7 @@ export class Sessions {
   }
 
   /** Returns the message to show for a disconnected node. */
-  messageOf(id: NodeId): string {
+  connectionErrorOf(id: NodeId): string {
     const connection = this.#connections.get(id);
     if (connection === undefined) return "not connected yet";
     return connection.session === undefined ? connection.message : "";

@@ -63,7 +63,7 @@ export async function activateTransfer(
  */
 export async function namesOfDataToKeep(
   store: Pick<VolumeStoreClient, "list">,
-  { atMs }: VolumeReplica,
+  { snapshotAtMs }: VolumeReplica,
   to: Node,
   sources: readonly DataHistory[],
 ): Promise<readonly string[]> {
@@ -73,7 +73,7 @@ export async function namesOfDataToKeep(
     if (stored === undefined) return [];
     const { history } = stored;
     const isEarlierReplica =
-      history === undefined ? atMs !== undefined : history.role === "replica" && history.dataId === dataId;
+      history === undefined ? snapshotAtMs !== undefined : history.role === "replica" && history.dataId === dataId;
     return isEarlierReplica ? [] : [volume];
   });
 }
@@ -99,10 +99,10 @@ function requestFor(
   to: Node,
   operationId: string,
 ): Omit<ActivateRequest, "staging" | "content"> {
-  const { nodeIds = [], madeOn = [], old = [] } = state.volumePin.get(volume.id) ?? {};
+  const { nodeIds = [], createdOnNodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
   const replica = volumeReplicaOf(state, volume.id);
-  const isReplica = replica?.nodeId === to.id && replica.atMs !== undefined;
-  const isKnown = [...nodeIds, ...madeOn, ...old].includes(to.id);
+  const isReplica = replica?.nodeId === to.id && replica.snapshotAtMs !== undefined;
+  const isKnown = [...nodeIds, ...createdOnNodeIds, ...staleNodeIds].includes(to.id);
   return {
     volume: volume.name,
     labels: volume.labels,

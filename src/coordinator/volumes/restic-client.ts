@@ -25,7 +25,7 @@ type BackupRequest = Omit<SnapshotRequest, "volume"> & { readonly keep: Retentio
 
 export type BackupOutcome = Omit<SnapshotResult, "readFailure"> & {
   /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
-  readonly unmarked?: readonly string[];
+  readonly untaggedSnapshotIds?: readonly string[];
 };
 
 export type ResticClient = {
@@ -124,10 +124,10 @@ async function backUp(repository: Repository, { keep, ...request }: BackupReques
     const failure = `cannot read these files on ${node.name}: ${readFailure}. Repair or delete them; no old backup was removed`;
     throw new DavitError("unavailable", `${failure}${markingError}`);
   }
-  const { warnings, unmarked } = await removeOldBackups(repository, snapshot, keep);
+  const { warnings, untaggedSnapshotIds } = await removeOldBackups(repository, snapshot, keep);
   return {
     ...result,
-    unmarked,
+    untaggedSnapshotIds: untaggedSnapshotIds,
     warnings: [...result.warnings, ...warnings],
     notes: [...result.notes, ...repository.notes],
   };
@@ -141,24 +141,24 @@ async function removeOldBackups(
   { target, run }: Repository,
   newSnapshot: string,
   keep: Retention,
-): Promise<{ readonly warnings: readonly string[]; readonly unmarked: readonly string[] }> {
-  const { failedBackups = { unmarked: [] } } = target;
-  const unmarked = new Set(failedBackups.unmarked);
+): Promise<{ readonly warnings: readonly string[]; readonly untaggedSnapshotIds: readonly string[] }> {
+  const { failedBackups = { untaggedSnapshotIds: [] } } = target;
+  const untaggedSnapshotIds = new Set(failedBackups.untaggedSnapshotIds);
   const hasRetention = Object.keys(keep).length > 0;
   try {
-    if (failedBackups.span !== undefined || unmarked.size > 0) {
+    if (failedBackups.span !== undefined || untaggedSnapshotIds.size > 0) {
       const stored = await run("listSnapshots", {});
       const failedIds = failedSnapshotIds(stored, failedBackups);
-      unmarked.clear();
+      untaggedSnapshotIds.clear();
       for (const { id, isIncomplete } of stored)
-        if (failedIds.includes(id) && id !== newSnapshot && isIncomplete !== true) unmarked.add(id);
+        if (failedIds.includes(id) && id !== newSnapshot && isIncomplete !== true) untaggedSnapshotIds.add(id);
     }
-    for (const snapshot of unmarked) {
+    for (const snapshot of untaggedSnapshotIds) {
       await run("markSnapshotIncomplete", { snapshot });
-      unmarked.delete(snapshot);
+      untaggedSnapshotIds.delete(snapshot);
     }
     if (hasRetention) await run("forgetSnapshots", { keep });
-    return { warnings: [], unmarked: [] };
+    return { warnings: [], untaggedSnapshotIds: [] };
   } catch (error) {
     const reason = reasonOf(error);
     const remedy = reason.includes("locked")
@@ -166,7 +166,7 @@ async function removeOldBackups(
       : "";
     return {
       warnings: hasRetention ? [`old backups were not removed: ${reason}${remedy}`] : [],
-      unmarked: [...unmarked],
+      untaggedSnapshotIds: [...untaggedSnapshotIds],
     };
   }
 }
@@ -174,7 +174,7 @@ async function removeOldBackups(
 /** The snapshots of failed backups count as incomplete even if they are not tagged yet. */
 async function listSnapshots({ target, run }: Repository): Promise<readonly Snapshot[]> {
   const stored = await run("listSnapshots", {});
-  const failedIds = failedSnapshotIds(stored, target.failedBackups ?? { unmarked: [] });
+  const failedIds = failedSnapshotIds(stored, target.failedBackups ?? { untaggedSnapshotIds: [] });
   return stored.map((snapshot) => (failedIds.includes(snapshot.id) ? { ...snapshot, isIncomplete: true } : snapshot));
 }
 

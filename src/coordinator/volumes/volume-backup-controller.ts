@@ -156,7 +156,6 @@ export class VolumeBackupController extends Controller {
     await queue.commit(recordRestoreStaged(staged, { isConnected, worldOf }, commandContext()));
   }
 
-  /** In the record, `last` is the latest backup, and `used` describes the repository that it was written to. */
   async #backUp(run: BackupRun, stage: ReadyStage): Promise<void> {
     const { queue, clock } = this.context;
     const { hosts, commandContext, newPassword } = this.#input;
@@ -165,7 +164,7 @@ export class VolumeBackupController extends Controller {
       const value = newPassword(PASSWORD_SECRET);
       await queue.commit((state) => ensureDefaultPassword(state, value, commandContext()));
     }
-    const { used, last } = backupOf(queue.state, volume.id);
+    const { usedSettings: used, lastBackup } = backupOf(queue.state, volume.id);
     const firstTarget = this.#targetOf(stage);
     const { repositoryText } = firstTarget;
     if (used?.repository !== repositoryText) await hosts.create(firstTarget, [...queue.state.node.values()]);
@@ -173,7 +172,7 @@ export class VolumeBackupController extends Controller {
     const outcome = await hosts.backUp(this.#targetOf(stage), {
       hooks: backupHooksOf(queue.state, volume),
       keep: { ...volume.backup?.keep },
-      refuseIfEmpty: run.isForced !== true && (existingBytes ?? last?.bytes ?? 0) > 0,
+      refuseIfEmpty: run.isForced !== true && (existingBytes ?? lastBackup?.bytes ?? 0) > 0,
     });
     const summary = `${formatMebibytes(outcome.addedBytes)} of ${formatMebibytes(outcome.bytes)} were new`;
     const description = [summary, ...outcome.notes].join("; ");
@@ -190,7 +189,7 @@ export class VolumeBackupController extends Controller {
     const { queue } = this.context;
     const { repositoryText: repository } = target;
     const before = backupOf(queue.state, id);
-    if (before.used?.repository === repository && ownsRepository(before, repository)) return undefined;
+    if (before.usedSettings?.repository === repository && ownsRepository(before, repository)) return undefined;
     const complete = (await this.#input.hosts.snapshots(target)).filter(({ isIncomplete }) => isIncomplete !== true);
     const refusal = foreignBackupsRefusal(before, { volume: name, repository }, complete);
     if (refusal !== undefined) throw new DavitError("conflict", refusal);
@@ -248,10 +247,14 @@ export class VolumeBackupController extends Controller {
 
 function failedBackupsOf(state: State, name: string): FailedBackups {
   const volume = [...state.volume.values()].find((candidate) => candidate.name === name);
-  if (volume === undefined) return { unmarked: [] };
+  if (volume === undefined) return { untaggedSnapshotIds: [] };
   const record = backupOf(state, volume.id);
-  const { last, inheritedSnapshot, unmarked = [] } = record;
-  return { lastGood: inheritedSnapshot ?? last?.snapshot, span: failedSpanOf(record, volume.createdAtMs), unmarked };
+  const { lastBackup, inheritedSnapshot, untaggedSnapshotIds = [] } = record;
+  return {
+    lastGood: inheritedSnapshot ?? lastBackup?.snapshot,
+    span: failedSpanOf(record, volume.createdAtMs),
+    untaggedSnapshotIds,
+  };
 }
 
 function formatMebibytes(bytes: number): string {

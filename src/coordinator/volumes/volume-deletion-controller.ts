@@ -1,6 +1,5 @@
 // Deletes the data of removed volumes from nodes, once no task uses the data and the node is reachable. Failures are
-// retried with backoff for as long as the node exists. In a deletion record, `copies` lists the nodes that still have
-// data.
+// retried with backoff for as long as the node exists.
 
 import {
   recordDataDeleted,
@@ -28,7 +27,7 @@ export class VolumeDeletionController extends Controller {
 
   protected override reconcile(): NextRunMs {
     const { queue, worldOf } = this.context;
-    for (const { id: volume, copies: targets } of queue.state.volumeDeletion.values()) {
+    for (const { id: volume, targets: targets } of queue.state.volumeDeletion.values()) {
       for (const target of targets)
         if (deletionBlocker(worldOf(queue.state), volume, target) === undefined)
           this.jobs.run(`${target.nodeId}/${volume}`, () => this.#delete(volume, target));

@@ -33,7 +33,10 @@ export class VolumeInventoryController extends Controller {
   #reviewedRevision: number | undefined;
 
   constructor(context: ControllerContext, input: VolumeInventoryControllerInput) {
-    super(context, { name: "volume-inventory", wakeOn: ({ kind }) => kind === "volumePin" || kind === "volumeCopy" });
+    super(context, {
+      name: "volume-inventory",
+      wakeOn: ({ kind }) => kind === "volumePin" || kind === "volumeReplica",
+    });
     this.#input = input;
   }
 

@@ -1,7 +1,7 @@
-// Keeps replicas of volumes (`volumeCopy` records) on other nodes, and promotes a replica when failover is allowed.
-// Most data is copied while the services run. If they write continuously, their containers are paused for the last
-// changes, so that the replica is a consistent snapshot. An interrupted sync leaves the previous replica intact, and
-// the next attempt resumes the sync.
+// Keeps replicas of volumes on other nodes, and promotes a replica when failover is allowed. Most data is copied while
+// the services run. If they write continuously, their containers are paused for the last changes, so that the replica
+// is a consistent snapshot. An interrupted sync leaves the previous replica intact, and the next attempt resumes the
+// sync.
 
 import { shouldAutoPromote, autoPromote } from "../../core/commands/volumes/promote-volume-replica.ts";
 import {
@@ -59,7 +59,7 @@ export class VolumeReplicaController extends Controller {
     const world = worldOf(queue.state);
     if (planVolumeReplicas(world, clock.nowMs()).length > 0) this.jobs.run("records", () => this.#syncRecords());
     this.#discardObsoleteStaging(world);
-    for (const replica of world.state.volumeCopy.values()) this.#startJob(world, replica);
+    for (const replica of world.state.volumeReplica.values()) this.#startJob(world, replica);
     return CHECK_INTERVAL_MS;
   }
 
@@ -88,12 +88,12 @@ export class VolumeReplicaController extends Controller {
 
   /** Deletes the staged data of replicas that were removed or moved to another node. */
   #discardObsoleteStaging({ state, presence }: World): void {
-    for (const replica of state.volumeCopy.values())
+    for (const replica of state.volumeReplica.values())
       this.#knownReplicas.set(`${replica.id} ${replica.nodeId}`, replica);
     for (const [key, { id, nodeId, volumeIds }] of this.#knownReplicas) {
       const node = state.node.get(nodeId);
       if (node === undefined) this.#knownReplicas.delete(key);
-      if (node === undefined || presence.get(nodeId) !== "ready" || state.volumeCopy.get(id)?.nodeId === nodeId)
+      if (node === undefined || presence.get(nodeId) !== "ready" || state.volumeReplica.get(id)?.nodeId === nodeId)
         continue;
       // Use the replica's ID as the job key, so that this job never runs together with a sync.
       this.jobs.run(id, async () => {
@@ -107,8 +107,8 @@ export class VolumeReplicaController extends Controller {
   }
 
   /**
-   * Runs a stage: "copy" syncs the data and then activates it, while "place" activates data that is already staged. A
-   * volume's pin records which nodes hold its data; its `old` field lists those with stale data.
+   * Runs a stage: "copy" syncs the data and then activates it, while "activate" starts from data that is already
+   * staged.
    */
   async #runStage(state: State, replica: VolumeReplica, stage: ReplicaStage): Promise<Retry | undefined> {
     const { queue, log, clock } = this.context;
@@ -126,7 +126,7 @@ export class VolumeReplicaController extends Controller {
       log.warn("cannot sync the replica of a volume", { volume: volumes[0]?.name ?? replica.id, reason });
       const nowMs = clock.nowMs();
       await queue.commit(recordReplicaFailure(replica, { reason, isNodeFull: isNoSpaceError(error), nowMs }));
-      if (queue.state.volumeCopy.get(replica.id)?.gaveUpAtMs === nowMs)
+      if (queue.state.volumeReplica.get(replica.id)?.gaveUpAtMs === nowMs)
         for (const { id } of volumes) await this.#input.hosts.discard(to, id);
       return { reason };
     }
@@ -160,11 +160,11 @@ export class VolumeReplicaController extends Controller {
   /** Does nothing if a promotion or a user's choice has ended the replica during the sync. */
   async #activate({ id }: VolumeReplica, to: Node, volumes: readonly Volume[]): Promise<void> {
     const { state } = this.context.queue;
-    const { nodeId, arrivedAtMs: copiedAtMs, stagedHistories } = state.volumeCopy.get(id) ?? {};
+    const { nodeId, stagedAtMs: copiedAtMs, stagedHistories } = state.volumeReplica.get(id) ?? {};
     if (nodeId !== to.id || copiedAtMs === undefined) return;
     for (const volume of volumes) {
       const source = stagedHistories?.find((history) => history.volume === volume.name);
-      const replaces = state.volumePin.get(volume.id)?.old?.includes(to.id) === true;
+      const replaces = state.volumePin.get(volume.id)?.staleNodeIds?.includes(to.id) === true;
       await (source === undefined
         ? this.#input.hosts.activate(to, volume, { transferId: `${id}/${copiedAtMs}`, replaces })
         : activateReplica(this.#input.store, state, { volume, to }, { kind: "copy", source, copiedAtMs }));

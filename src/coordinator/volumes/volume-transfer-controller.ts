@@ -1,5 +1,5 @@
-// Transfers volume data to its target node in stages: "copy" runs while the services do, and "place" swaps the data in
-// once they have stopped. "release" restarts them on the old node, and "end" cancels the transfer. Each stage is
+// Transfers volume data to its target node in stages: "copy" runs while the services do, and "activate" swaps the data in
+// once they have stopped. "unlock" restarts them on the old node, and "end" cancels the transfer. Each stage is
 // derived from the state and can safely be repeated, so a transfer continues after a coordinator restart.
 
 import {
@@ -124,7 +124,7 @@ export class VolumeTransferController extends Controller {
     const volumes = volumesOf(state, transfer);
     if (stage.kind === "end" || to === undefined) {
       await queue.commit(endTransfer(id, stage.kind === "end" ? stage.reason : "ended"));
-    } else if (stage.kind === "release") {
+    } else if (stage.kind === "unlock") {
       throw new Error(stage.reason);
     } else if (stage.kind === "copy" && from !== undefined) {
       await this.#copyWhileRunning(id, from, to, volumes, signal);
@@ -186,11 +186,8 @@ function volumesOf({ volume }: State, { volumeIds }: VolumeTransfer): readonly V
   return volumeIds.flatMap((id) => volume.get(id) ?? []);
 }
 
-/**
- * True if the node has current or stale data of this volume. `madeOn` lists the nodes on which a task has used the
- * volume, and `old` those with stale data.
- */
+/** True if the node has current or stale data of this volume. */
 function hasData({ volumePin }: State, { id }: Volume, node: Node): boolean {
-  const { nodeIds = [], madeOn: createdOnNodeIds = [], old: staleNodeIds = [] } = volumePin.get(id) ?? {};
+  const { nodeIds = [], createdOnNodeIds = [], staleNodeIds = [] } = volumePin.get(id) ?? {};
   return [...nodeIds, ...createdOnNodeIds, ...staleNodeIds].includes(node.id);
 }

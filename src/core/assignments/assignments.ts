@@ -242,18 +242,15 @@ export function mountedConfigs(
   return ids;
 }
 
-/**
- * Lists the volumes that a task mounts. A volume must already exist if it is external or was created on this node
- * (`madeOn`).
- */
+/** Lists the volumes that a task mounts. A volume must already exist if it is external or was created on this node. */
 function volumesOf(state: State, nodeId: NodeId, slot: number, template: TaskTemplate): readonly VolumeAssignment[] {
   const names = new Set<string>();
   for (const mount of template.container.mounts) if (mount.kind === "volume") names.add(mountedName(mount, slot));
   const volumes: VolumeAssignment[] = [];
   for (const volume of state.volume.values()) {
     if (!names.has(volume.name)) continue;
-    const { madeOn = [], nodeIds = [], lineage } = state.volumePin.get(volume.id) ?? {};
-    const mustExist = volume.external || madeOn.includes(nodeId);
+    const { createdOnNodeIds = [], nodeIds = [], lineage } = state.volumePin.get(volume.id) ?? {};
+    const mustExist = volume.external || createdOnNodeIds.includes(nodeId);
     const parts = volume.folder?.parts;
     volumes.push({
       name: volume.name,

@@ -6,9 +6,9 @@ import type { Change } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 
 /**
- * Adds a node to `madeOn` (the nodes where a volume was created) once a task has started there with the volume. That
- * list is part of the volume's pin, the record of which nodes hold its data. If the pin has `isRenewed`, earlier data
- * was abandoned or moved, so only tasks that should still be running count.
+ * Records that a volume exists on a node once a task has started there with it. That list is part of the volume's pin,
+ * the record of which nodes hold its data. If the pin has `hasReplacedData`, earlier data was abandoned or moved, so
+ * only tasks that should still be running count.
  */
 export function recordCreatedVolumes(state: State): readonly Change[] {
   // This runs before every plan, so return early if no volume is pinned.
@@ -26,12 +26,16 @@ export function recordCreatedVolumes(state: State): readonly Change[] {
   const changes: Change[] = [];
   for (const volume of state.volume.values()) {
     const pin = state.volumePin.get(volume.id);
-    const nodes = (pin?.isRenewed === true ? runningOn : startedOn).get(volume.name);
+    const nodes = (pin?.hasReplacedData === true ? runningOn : startedOn).get(volume.name);
     if (pin === undefined || nodes === undefined) continue;
-    const recordedNodeIds = pin.madeOn ?? [];
+    const recordedNodeIds = pin.createdOnNodeIds ?? [];
     const newNodeIds = [...nodes].filter((id) => pin.nodeIds.includes(id) && !recordedNodeIds.includes(id)).sort();
     if (newNodeIds.length > 0)
-      changes.push({ op: "put", kind: "volumePin", record: { ...pin, madeOn: [...recordedNodeIds, ...newNodeIds] } });
+      changes.push({
+        op: "put",
+        kind: "volumePin",
+        record: { ...pin, createdOnNodeIds: [...recordedNodeIds, ...newNodeIds] },
+      });
   }
   return changes;
 }

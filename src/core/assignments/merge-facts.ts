@@ -1,5 +1,5 @@
 // Merges an agent's report about its node (the "facts") into the node's stored status. The coordinator's own fields are
-// kept: `lostAtMs` (when the node was lost before) and `unseenSinceMs` (since when it is lost now). Pure.
+// kept: `lostAtMs` (when the node was lost before) and `lastSeenAtMs` (since when it is lost now). Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import { mapConditions, type NodeConditions } from "../model/node-conditions.ts";
@@ -12,14 +12,14 @@ type Facts = Welcome["node"];
 export function mergeFacts(id: NodeId, stored: NodeStatus | undefined, reported: Facts, nowMs: number): NodeStatus {
   const { conditions: _, uncheckedConditions: __, ...facts } = reported;
   const conditions = mergeConditions(stored?.conditions ?? {}, reported, nowMs);
-  const unseenSinceMs = stored?.unseenSinceMs;
+  const lastSeenAtMs = stored?.lastSeenAtMs;
   return {
     lostAtMs: stored?.lostAtMs ?? [],
     ...facts,
     ...(reported.engineVersion === "" && stored !== undefined ? engineFactsOf(stored) : {}),
     id,
     ...(Object.keys(conditions).length === 0 ? {} : { conditions }),
-    ...(unseenSinceMs === undefined ? {} : { unseenSinceMs }),
+    ...(lastSeenAtMs === undefined ? {} : { lastSeenAtMs: lastSeenAtMs }),
   };
 }
 

@@ -73,8 +73,8 @@ export function removeCertificate(name: string): Command<Certificate> {
 }
 
 /**
- * Requests an immediate renewal (stored as `isAsked`), even if earlier attempts failed. Throws `conflict` for a
- * certificate that the user added.
+ * Requests an immediate renewal, even if earlier attempts failed. Throws `conflict` for a certificate that the user
+ * added.
  */
 export function renewCertificate(name: string): Command<Certificate> {
   return (state) => {
@@ -84,10 +84,10 @@ export function renewCertificate(name: string): Command<Certificate> {
         hint: "add the new one under the same name: davit certificate add",
       });
     const changeSet = new ChangeSet();
-    changeSet.replace("certificate", record, { ...record, isAsked: true });
+    changeSet.replace("certificate", record, { ...record, isRenewalRequested: true });
     const message = `certificate ${name}: renewal requested`;
     changeSet.event({ type: "certificate.asked", subject: { kind: "certificate", id: name, name }, message });
-    return changeSet.finish({ ...record, isAsked: true, index: record.index + 1 });
+    return changeSet.finish({ ...record, isRenewalRequested: true, index: record.index + 1 });
   };
 }
 

@@ -52,7 +52,7 @@ export class ChangeSet {
   }
 
   finish<Result>(result: Result): CommandOutcome<Result> {
-    return { changes: this.#changes, guards: this.#preconditions, events: this.#events, audit: [], result };
+    return { changes: this.#changes, preconditions: this.#preconditions, events: this.#events, audit: [], result };
   }
 }
 

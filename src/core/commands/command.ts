@@ -53,7 +53,7 @@ export type RecordPrecondition = {
 /** The data that a command commits, and its result. Without changes there are no events and no audit entry. */
 export type CommandOutcome<Result> = {
   readonly changes: readonly Change[];
-  readonly guards: readonly RecordPrecondition[];
+  readonly preconditions: readonly RecordPrecondition[];
   readonly events: readonly EventDraft[];
   readonly audit: readonly AuditDraft[];
   readonly result: Result;
@@ -102,5 +102,5 @@ export function withAudit<Result>(
 
 /** Returns an outcome without changes. */
 export function unchanged<Result>(result: Result): CommandOutcome<Result> {
-  return { changes: [], guards: [], events: [], audit: [], result };
+  return { changes: [], preconditions: [], events: [], audit: [], result };
 }

@@ -15,10 +15,10 @@ import { ChangeSet } from "./change-set.ts";
 import { serviceEvent, withoutLastChange } from "./services.ts";
 import { currentVersion } from "./versions.ts";
 
-/** Ignores lost nodes (`unseenSinceMs` is set). Restarts a service by incrementing its `force` counter. */
+/** Ignores lost nodes (`lastSeenAtMs` is set). Restarts a service by incrementing its `force` counter. */
 export function syncFunctionRuntime(state: State, nowMs: number): CommandOutcome<void> {
   const liveNodes = [...state.nodeStatus.values()].filter(
-    ({ id, unseenSinceMs }) => state.node.has(id) && unseenSinceMs === undefined,
+    ({ id, lastSeenAtMs }) => state.node.has(id) && lastSeenAtMs === undefined,
   );
   const runtimes = [...new Set(liveNodes.flatMap(({ functionRuntime = [] }) => functionRuntime))].toSorted();
   const cluster = clusterOf(state);

@@ -1,6 +1,6 @@
 // Implements scale to zero: decides which services are idle and when to check again, scales them down, and scales them
 // up again ("wakes" them) on a connection. A service is skipped if it has changed since it was selected. While a
-// service is scaled down, its `asleep` field holds the reduced number of replicas. Pure.
+// service is scaled down, its `idleReplicas` field holds the reduced number of replicas. Pure.
 
 import { isLost } from "../facts/nodes.ts";
 import type { ServiceId } from "../model/ids.ts";
@@ -19,7 +19,7 @@ export function canScaleDown(state: State, service: Service): boolean {
   const { scale } = currentVersion(state, service).spec;
   const rollout = state.rollout.get(service.id)?.state;
   const isStable = rollout === undefined || rollout === "completed" || rollout === "rolled_back";
-  const { mode, asleep: idleReplicas } = service;
+  const { mode, idleReplicas } = service;
   return (
     scale !== undefined &&
     idleReplicas === undefined &&
@@ -37,7 +37,7 @@ export function scaleDownIdle(state: State, ids: readonly ServiceId[]): CommandO
     const service = state.service.get(id);
     if (service === undefined || !canScaleDown(state, service)) continue;
     const min = currentVersion(state, service).spec.scale?.min ?? 0;
-    const next = changeSet.replace("service", service, { ...service, asleep: min });
+    const next = changeSet.replace("service", service, { ...service, idleReplicas: min });
     changeSet.event(serviceEvent("service.asleep", next, `no connections; ${formatTaskCount(min)} until the next one`));
   }
   return changeSet.finish(undefined);
@@ -47,7 +47,7 @@ export function scaleDownIdle(state: State, ids: readonly ServiceId[]): CommandO
 export function wakeServices(state: State, ids: readonly ServiceId[], nodeName: string): CommandOutcome<void> {
   const sleepingServices = ids
     .flatMap((id) => state.service.get(id) ?? [])
-    .filter((service) => service.asleep !== undefined);
+    .filter((service) => service.idleReplicas !== undefined);
   if (sleepingServices.length === 0) return unchanged(undefined);
   const changeSet = new ChangeSet();
   for (const service of sleepingServices) {

@@ -104,7 +104,7 @@ export function removeNode(
     const changeSet = new ChangeSet();
     changeSet.remove("node", node);
     changeSet.change({ op: "delete", kind: "nodeStatus", id: node.id });
-    changeSet.change({ op: "put", kind: "freedAddress", record: { id: node.subnet } });
+    changeSet.change({ op: "put", kind: "quarantinedAddress", record: { id: node.subnet } });
     const remainingVolumes = volumesOnlyOn(state, node.id).filter(
       ({ name, external }) => external || !removal.deleted.has(name),
     );

@@ -43,8 +43,8 @@ export function rebalance(input: {
 
 /**
  * Spreads out one service whose tasks all run on one node. `reason` appears in the event. The moves get the flag
- * `alone`, so each waits until no other task of the service is changing. The result is false if nothing moves, for
- * example because the tasks have already moved.
+ * `isExclusive`, so each waits until no other task of the service is changing. The result is false if nothing moves,
+ * for example because the tasks have already moved.
  */
 export function spreadOut(world: World, nowMs: number, id: ServiceId, reason: string): CommandOutcome<boolean> {
   const { state } = world;
@@ -53,7 +53,7 @@ export function spreadOut(world: World, nowMs: number, id: ServiceId, reason: st
   if (service === undefined || service.moves !== undefined || moves.length === 0) return unchanged(false);
   const changeSet = new ChangeSet();
   const views = moves.map((move) => toMoveView(state, move));
-  saveMoves(changeSet, service, views, `${reason}: `, { alone: true });
+  saveMoves(changeSet, service, views, `${reason}: `, { isExclusive: true });
   return changeSet.finish(true);
 }
 
@@ -90,7 +90,7 @@ function saveMoves(
   service: Service,
   views: readonly MoveView[],
   messagePrefix: string,
-  options: Pick<Move, "alone"> = {},
+  options: Pick<Move, "isExclusive"> = {},
 ): void {
   const moves = views.map(({ taskId, nodeId }): Move => ({ taskId: asId(taskId), nodeId: asId(nodeId), ...options }));
   const next = changeSet.replace("service", service, { ...service, moves });

@@ -9,8 +9,8 @@ import type { ChangeSet } from "./change-set.ts";
 
 /**
  * Resumes a failed rollout to the service's current version. Returns the updated service and the failure message, or
- * undefined if there is nothing to retry. `service.asked` counts the user's requests, `rollout.answered` those already
- * handled, and `force` the forced restarts.
+ * undefined if there is nothing to retry. `service.rolloutRequest` counts the user's requests,
+ * `rollout.handledRequests` those already handled, and `force` the forced restarts.
  */
 export function retryFailedRollout(
   state: State,
@@ -19,12 +19,16 @@ export function retryFailedRollout(
   nowMs: number,
 ): { readonly updatedService: Service; readonly failure: string } | undefined {
   const rollout = state.rollout.get(service.id);
-  const { resumes, promotions } = service.asked ?? { resumes: 0, promotions: 0 };
+  const { resumes, promotions } = service.rolloutRequest ?? { resumes: 0, promotions: 0 };
   if (rollout?.toVersion !== service.version || rollout.force !== service.force || !isPausedByFailure(rollout))
     return undefined;
-  if (resumes > (rollout.answered?.resumes ?? 0)) return undefined;
+  if (resumes > (rollout.handledRequests?.resumes ?? 0)) return undefined;
   const request = { paused: false, promotions, resumes: resumes + 1 };
-  const updatedService = changeSet.replace("service", service, { ...service, asked: request, updatedAtMs: nowMs });
+  const updatedService = changeSet.replace("service", service, {
+    ...service,
+    rolloutRequest: request,
+    updatedAtMs: nowMs,
+  });
   changeSet.event({
     type: "service.rollout_resumed",
     subject: { kind: "service", id: service.id, name: service.name },

@@ -1,6 +1,6 @@
 // Defines the commands for a service's rollout: pause, resume, abort and promote. They save the request in
-// `service.asked`. The scheduler executes it and counts the handled requests in `rollout.answered`. A request fails
-// with a reason if it is not possible in the rollout's state. Pure.
+// `service.rolloutRequest`. The scheduler executes it and counts the handled requests in `rollout.handledRequests`. A
+// request fails with a reason if it is not possible in the rollout's state. Pure.
 
 import { isPaused, isInProgress, phaseOf, manualRollbackVersion } from "../facts/rollouts.ts";
 import { DavitError } from "../model/errors.ts";
@@ -20,7 +20,7 @@ import { revertToVersion, serviceEvent, type ServiceRef } from "./services.ts";
 export function pauseRollout(input: ServiceRef): Command<Service> {
   return (state, { nowMs }) => {
     const { service, rollout } = findRollout(state, "pause", input);
-    if (service.asked?.paused === true) return unchanged(service);
+    if (service.rolloutRequest?.paused === true) return unchanged(service);
     if (isPaused(rollout))
       throw rolloutConflictError(
         "pause",
@@ -37,14 +37,14 @@ export function pauseRollout(input: ServiceRef): Command<Service> {
 export function resumeRollout(input: ServiceRef): Command<Service> {
   return (state, { nowMs }) => {
     const { service, rollout } = findRollout(state, "resume", input);
-    if (!isPaused(rollout) && service.asked?.paused !== true)
+    if (!isPaused(rollout) && service.rolloutRequest?.paused !== true)
       throw rolloutConflictError(
         "resume",
         service,
         `it is not paused, but ${formatState(rollout)}`,
         historyHint(service),
       );
-    const resumes = (service.asked?.resumes ?? 0) + 1;
+    const resumes = (service.rolloutRequest?.resumes ?? 0) + 1;
     return saveRolloutRequest(service, { paused: false, resumes }, "service.rollout_resumed", nowMs);
   };
 }
@@ -97,10 +97,10 @@ export function promoteRollout(input: ServiceRef): Command<Service> {
         `it does not wait for a promotion, but is ${formatState(rollout)}`,
         historyHint(service),
       );
-    if (isPaused(rollout) || service.asked?.paused === true)
+    if (isPaused(rollout) || service.rolloutRequest?.paused === true)
       throw rolloutConflictError("promote", service, `it is paused: ${rollout.message}`, resumeOrAbortHint(service));
     if (phase === "trial" && rollout.healthySinceMs === undefined) {
-      const { done = 0, of: total } = rollout.progress ?? {};
+      const { done = 0, total: total } = rollout.progress ?? {};
       const healthyCount = total === undefined ? "none" : `${done} of ${total}`;
       throw rolloutConflictError(
         "promote",
@@ -109,8 +109,8 @@ export function promoteRollout(input: ServiceRef): Command<Service> {
         `wait for them: davit service ps ${service.name}`,
       );
     }
-    const promotions = (rollout.answered?.promotions ?? 0) + 1;
-    if ((service.asked?.promotions ?? 0) >= promotions) return unchanged(service);
+    const promotions = (rollout.handledRequests?.promotions ?? 0) + 1;
+    if ((service.rolloutRequest?.promotions ?? 0) >= promotions) return unchanged(service);
     return saveRolloutRequest(service, { promotions }, "service.rollout_promoted", nowMs);
   };
 }
@@ -143,9 +143,9 @@ function saveRolloutRequest(
   eventType: string,
   nowMs: number,
 ): ReturnType<Command<Service>> {
-  const request = { ...(service.asked ?? { paused: false, promotions: 0, resumes: 0 }), ...update };
+  const request = { ...(service.rolloutRequest ?? { paused: false, promotions: 0, resumes: 0 }), ...update };
   const changeSet = new ChangeSet();
-  const next = changeSet.replace("service", service, { ...service, asked: request, updatedAtMs: nowMs });
+  const next = changeSet.replace("service", service, { ...service, rolloutRequest: request, updatedAtMs: nowMs });
   changeSet.event(serviceEvent(eventType, next, ""));
   return changeSet.finish(next);
 }

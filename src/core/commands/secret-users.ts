@@ -20,11 +20,11 @@ export function ownerOfSecret(state: State, { name, stack }: Secret): string | u
 }
 
 /**
- * True if the volume's backups are encrypted with this secret, so they cannot be read without it. `used` holds the
- * settings with which the existing backups were made.
+ * True if the volume's backups are encrypted with this secret, so they cannot be read without it. `usedSettings` holds
+ * the settings with which the existing backups were made.
  */
 export function isEncryptedWith(state: State, { id }: Volume, secret: string): boolean {
-  return state.volumeBackup.get(id)?.used?.password === secret;
+  return state.volumeBackup.get(id)?.usedSettings?.password === secret;
 }
 
 /** Returns the volumes whose backups need the secret. */

@@ -18,7 +18,7 @@ export function needsVirtualAddress({ mode, template, reach }: ServiceSpec): boo
 
 /** Releases a service's address. It stays reserved until no node routes to it any more. */
 export function releaseAddress(changeSet: ChangeSet, { address }: Service): void {
-  if (address !== undefined) changeSet.change({ op: "put", kind: "freedAddress", record: { id: address } });
+  if (address !== undefined) changeSet.change({ op: "put", kind: "quarantinedAddress", record: { id: address } });
 }
 
 /** Returns a function that allocates the next free address. That function throws `conflict` if none is left. */
@@ -26,7 +26,10 @@ export function createAddressAllocator(state: State): () => string {
   const [cluster] = state.cluster.values();
   const services = [...state.service.values()].filter(({ address }) => address !== undefined);
   const newestService = services.sort((a, b) => a.createdAtMs - b.createdAtMs || (a.id < b.id ? -1 : 1)).at(-1);
-  const usedAddresses = new Set([...services.flatMap(({ address }) => address ?? []), ...state.freedAddress.keys()]);
+  const usedAddresses = new Set([
+    ...services.flatMap(({ address }) => address ?? []),
+    ...state.quarantinedAddress.keys(),
+  ]);
   let lastAddress = newestService?.address;
   return () => {
     invariant(cluster !== undefined, "cannot allocate an address without a cluster record");

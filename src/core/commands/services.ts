@@ -50,7 +50,7 @@ export function scaleService(input: ServiceRef & { readonly replicas: number }):
         },
       );
     }
-    if (service.mode.replicas === input.replicas && service.asleep === undefined && service.stopped !== true)
+    if (service.mode.replicas === input.replicas && service.idleReplicas === undefined && service.stopped !== true)
       return unchanged(service);
     const change = `replicas ${desiredReplicas(service)} → ${input.replicas}`;
     const changeSet = new ChangeSet();
@@ -206,11 +206,11 @@ export function withoutStop({ stopped: _stopped, ...rest }: Service): Service {
 }
 
 /**
- * Returns the service without the fields that apply only to its last change, such as the user's rollout requests
- * (`asked`). Also ends a scale-down to zero.
+ * Returns the service without the fields that apply only to its last change, such as the user's rollout requests. Also
+ * ends a scale-down to zero.
  */
 export function withoutLastChange({
-  asked: _rolloutRequests,
+  rolloutRequest: _rolloutRequests,
   isAutoRollback: _isAuto,
   isAborted: _isAborted,
   ...rest

@@ -23,7 +23,7 @@ export function stopService(input: ServiceRef): Command<Service> {
 export function startService(input: ServiceRef): Command<Service> {
   return (state, { nowMs }) => {
     const service = findServiceForUpdate(state, "start", input);
-    if (service.stopped !== true && service.asleep === undefined) return unchanged(service);
+    if (service.stopped !== true && service.idleReplicas === undefined) return unchanged(service);
     const changeSet = new ChangeSet();
     const next = changeSet.replace("service", service, { ...withoutStop(withoutSleep(service)), updatedAtMs: nowMs });
     changeSet.event(serviceEvent("service.started", next, ""));

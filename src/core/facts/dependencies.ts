@@ -45,11 +45,12 @@ export function unmetDependency(
 
 /**
  * Whether a task of this version was already placed, or a job run created. If so, the service does not wait again, even
- * if the task's node is gone. A job's `made` field identifies the last deployment that started a run, and `force`
- * counts a service's forced restarts.
+ * if the task's node is gone. A job's `deploymentKey` field identifies the last deployment that started a run, and
+ * `force` counts a service's forced restarts.
  */
 function hasVersionStarted(world: World, service: Service, version: ServiceVersion, tasks: readonly Task[]): boolean {
-  if (isJobMode(service.mode)) return world.state.job.get(service.id)?.made === deploymentKey(service, version);
+  if (isJobMode(service.mode))
+    return world.state.job.get(service.id)?.deploymentKey === deploymentKey(service, version);
   const rollout = world.state.rollout.get(service.id);
   const isCurrentRollout = rollout?.toVersion === service.version && rollout.force === service.force;
   if (isCurrentRollout && (rollout.progress?.done ?? 0) > 0) return true;
@@ -89,8 +90,11 @@ function checkJobDependency(
   const runsAtDeploy = spec.job?.schedule === undefined && spec.job?.after.length === 0;
   if (target.job?.suspended === true) return undefined;
   if (!runsAtDeploy)
-    return (job?.succeeded ?? 0) > 0 ? undefined : { reason: "none of its runs has succeeded yet", hasFailed: false };
-  if (job?.made !== deploymentKey(target, version)) return { reason: "its run has not started yet", hasFailed: false };
+    return (job?.lastSucceededRun ?? 0) > 0
+      ? undefined
+      : { reason: "none of its runs has succeeded yet", hasFailed: false };
+  if (job?.deploymentKey !== deploymentKey(target, version))
+    return { reason: "its run has not started yet", hasFailed: false };
   const runs = runsOf(world, target).filter(({ state }) => state !== "skipped");
   const lastRun = runs.at(-1);
   // After one successful run of this version, later failed runs do not matter.

@@ -10,14 +10,14 @@ import type { State, World } from "../model/world.ts";
 /**
  * Whether a node was removed, was confirmed dead, or has not responded since its lease expired. After a coordinator
  * restart, or while failover is suspended, such a node's presence is only "silent" (not responding). Its stored
- * `unseenSinceMs` then shows that it is still lost.
+ * `lastSeenAtMs` then shows that it is still lost.
  */
 export function isLost(world: World, nodeId: NodeId): boolean {
   const node = world.state.node.get(nodeId);
   if (node === undefined || node.confirmedDeadAtMs !== undefined) return true;
   const presence = world.presence.get(nodeId);
   if (presence === "ready") return false;
-  return presence === "lost" || world.state.nodeStatus.get(nodeId)?.unseenSinceMs !== undefined;
+  return presence === "lost" || world.state.nodeStatus.get(nodeId)?.lastSeenAtMs !== undefined;
 }
 
 /**

@@ -14,17 +14,19 @@ export function mountedName({ volume, perReplica }: VolumeMount, slot: number): 
 
 /**
  * Returns the name that services use to mount a volume. For a per-replica volume, that is the name of its template
- * (`replica.of`).
+ * (`replica.templateName`).
  */
 export function declaredName({ name, replica }: Pick<Volume, "name" | "replica">): string {
-  return replica?.of ?? name;
+  return replica?.templateName ?? name;
 }
 
 /** Returns the per-replica volumes of a declared volume, sorted by slot. */
 export function perReplicaVolumesOf({ volume }: State, { name, perReplica }: Volume): readonly Volume[] {
   if (perReplica !== true) return [];
   const slotOf = ({ replica }: Volume): number => replica?.slot ?? 0;
-  return [...volume.values()].filter(({ replica }) => replica?.of === name).sort((a, b) => slotOf(a) - slotOf(b));
+  return [...volume.values()]
+    .filter(({ replica }) => replica?.templateName === name)
+    .sort((a, b) => slotOf(a) - slotOf(b));
 }
 
 /** Returns all volumes except those that are only the template of existing per-replica volumes. */
@@ -61,5 +63,5 @@ export function missingPerReplicaVolumes(
 
 /** Builds the per-replica volume for a slot from the declared volume. */
 export function perReplicaVolumeFor({ perReplica: _perReplica, ...spec }: VolumeSpec, slot: number): NewVolume {
-  return { ...spec, name: `${spec.name}.${slot}`, replica: { of: spec.name, slot } };
+  return { ...spec, name: `${spec.name}.${slot}`, replica: { templateName: spec.name, slot } };
 }

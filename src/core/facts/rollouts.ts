@@ -18,11 +18,11 @@ export function isPaused({ state }: Rollout): boolean {
 }
 
 /**
- * Whether the rollout was paused by a failure or a missed deadline, rather than by a user (`byHand`). Its version then
- * gets no new tasks.
+ * Whether the rollout was paused by a failure or a missed deadline, rather than by a user. Its version then gets no new
+ * tasks.
  */
 export function isPausedByFailure(rollout: Rollout): boolean {
-  return isPaused(rollout) && rollout.paused?.byHand !== true;
+  return isPaused(rollout) && rollout.paused?.isManual !== true;
 }
 
 /** Returns the rollout's state or, if it is paused, the state before the pause. */

@@ -6,14 +6,14 @@ import type { State } from "../model/world.ts";
 
 /** Returns the names of the staging volumes that a transfer, a restore or a replica may have on this node. */
 export function ownedStagingNames(
-  { volumeTransfer, volumeBackup, volumeCopy }: State,
+  { volumeTransfer, volumeBackup, volumeReplica }: State,
   nodeId: NodeId,
 ): readonly string[] {
   const transferred = [...volumeTransfer.values()].flatMap(({ to, volumeIds }) => (to === nodeId ? volumeIds : []));
   const restored = [...volumeBackup.values()].flatMap(({ id, run }) =>
     run !== undefined && run.kind !== "backup" && (run.nodeId ?? nodeId) === nodeId ? [id] : [],
   );
-  const replicated = [...volumeCopy.values()].flatMap((replica) =>
+  const replicated = [...volumeReplica.values()].flatMap((replica) =>
     replica.nodeId === nodeId ? replica.volumeIds : [],
   );
   return [

@@ -69,8 +69,8 @@ export function shownState({ desired }: Task, { state, outage }: TaskStatus): Ta
 }
 
 /** Whether the host of the task's node is shutting down. */
-export function isOnLeavingNode({ leaving }: World, { nodeId }: Task): boolean {
-  return nodeId !== undefined && leaving?.has(nodeId) === true;
+export function isOnLeavingNode({ shuttingDown }: World, { nodeId }: Task): boolean {
+  return nodeId !== undefined && shuttingDown?.has(nodeId) === true;
 }
 
 /** Whether the task's node was removed or confirmed dead. The task will then not come back. */

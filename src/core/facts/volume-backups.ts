@@ -22,25 +22,30 @@ export function isRepositoryDamage(message: string): boolean {
 }
 
 /** Returns the period in which backups have failed since the last successful one. Version 0.2.0 stored only its end. */
-export function failedSpanOf({ failedSpan, failed, last }: VolumeBackup, createdAtMs: number): TimeSpan | undefined {
-  if (failedSpan !== undefined || failed?.backup === undefined || failed.backup.madeNoSnapshot) return failedSpan;
-  return { fromMs: last?.atMs ?? createdAtMs, untilMs: failed.backup.atMs };
+export function failedSpanOf(
+  { failedSpan, lastFailures, lastBackup }: VolumeBackup,
+  createdAtMs: number,
+): TimeSpan | undefined {
+  if (failedSpan !== undefined || lastFailures?.backup === undefined || lastFailures.backup.madeNoSnapshot)
+    return failedSpan;
+  return { fromMs: lastBackup?.atMs ?? createdAtMs, untilMs: lastFailures.backup.atMs };
 }
 
 /**
- * Returns the IDs of the incomplete snapshots of failed backups: those in `unmarked` (known, but not yet tagged as
- * incomplete), and those made during the period of failures (`span`). `snapshots` are sorted, oldest first. Being newer
- * than the last good snapshot is not enough, because a restored coordinator has no record of the latest good backups.
+ * Returns the IDs of the incomplete snapshots of failed backups: those in `untaggedSnapshotIds` (known, but not yet
+ * tagged as incomplete), and those made during the period of failures (`span`). `snapshots` are sorted, oldest first.
+ * Being newer than the last good snapshot is not enough, because a restored coordinator has no record of the latest
+ * good backups.
  */
 export function failedSnapshotIds(
   snapshots: readonly { readonly id: string; readonly atMs: number }[],
-  { lastGood, span, unmarked }: FailedBackups,
+  { lastGood, span, untaggedSnapshotIds }: FailedBackups,
 ): readonly string[] {
   const lastGoodIndex = snapshots.findIndex(({ id }) => id === lastGood);
   const isInSpan = (atMs: number): boolean =>
     span !== undefined && atMs >= span.fromMs - CLOCK_TOLERANCE_MS && atMs <= span.untilMs + CLOCK_TOLERANCE_MS;
   return snapshots
-    .filter(({ id, atMs }, index) => unmarked.includes(id) || (index > lastGoodIndex && isInSpan(atMs)))
+    .filter(({ id, atMs }, index) => untaggedSnapshotIds.includes(id) || (index > lastGoodIndex && isInSpan(atMs)))
     .map(({ id }) => id);
 }
 
@@ -63,10 +68,10 @@ export function isCurrentFailure(
  * Otherwise returns the same record.
  */
 export function withoutExpiredFailure(record: VolumeBackup, nowMs: number): VolumeBackup {
-  const { failed: { restore, ...others } = {}, ...rest } = record;
+  const { lastFailures: { restore, ...others } = {}, ...rest } = record;
   if (restore === undefined || isRepositoryDamage(restore.message)) return record;
   if (nowMs - restore.atMs < FAILED_RESTORE_RETENTION_MS) return record;
-  return Object.keys(others).length === 0 ? rest : { ...rest, failed: others };
+  return Object.keys(others).length === 0 ? rest : { ...rest, lastFailures: others };
 }
 
 /** Compares snapshot IDs, either of which may be abbreviated. */

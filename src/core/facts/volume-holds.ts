@@ -10,7 +10,7 @@ export type VolumeHold = { readonly reason: string; readonly hint: string };
 
 /** Whether nodes record the history of this volume's data, and the coordinator compares it. */
 export function hasHistory(volume: Volume): boolean {
-  return uncopyableReason(volume) === undefined && volume.perReplica !== true && volume.replacedIn === undefined;
+  return uncopyableReason(volume) === undefined && volume.perReplica !== true && volume.originalName === undefined;
 }
 
 export function volumeHold(state: State, volume: Volume): VolumeHold | undefined {

@@ -10,17 +10,17 @@ import type { State } from "../model/world.ts";
 export const OLD_COPY_REASON = "it has an old copy, which davit volume prune deletes";
 
 /** Returns the volume replica that includes this volume. */
-export function volumeReplicaOf({ volumeCopy: replicaRecords }: State, id: VolumeId): VolumeReplica | undefined {
+export function volumeReplicaOf({ volumeReplica: replicaRecords }: State, id: VolumeId): VolumeReplica | undefined {
   if (replicaRecords.size === 0) return undefined;
   return replicaRecords.get(id) ?? [...replicaRecords.values()].find(({ volumeIds }) => volumeIds.includes(id));
 }
 
 /**
- * Returns the nodes that hold stale data of a volume, except the node with the volume replica. They are listed in `old`
- * of the volume's pin, the record of where its data is.
+ * Returns the nodes that hold stale data of a volume, except the node with the volume replica. They are listed in
+ * `staleNodeIds` of the volume's pin, the record of where its data is.
  */
 export function staleDataNodesOf(state: State, { id }: Pick<Volume, "id">): readonly NodeId[] {
-  const { old: staleNodeIds = [] } = state.volumePin.get(id) ?? {};
+  const { staleNodeIds = [] } = state.volumePin.get(id) ?? {};
   const replica = volumeReplicaOf(state, id);
   return replica === undefined ? staleNodeIds : staleNodeIds.filter((nodeId) => nodeId !== replica.nodeId);
 }
@@ -31,11 +31,11 @@ export function primaryNodeOf({ volumePin }: State, { volumeIds }: VolumeReplica
 }
 
 /**
- * Returns how far a volume replica lags behind: from its snapshot time (`atMs`) until now or, if the primary node is
- * lost, until it was lost (`unseenSinceMs`). Returns undefined if no sync has completed.
+ * Returns how far a volume replica lags behind: from its snapshot time until now or, if the primary node is lost, until
+ * it was lost. Returns undefined if no sync has completed.
  */
 export function replicationLagMs(state: State, replica: VolumeReplica, nowMs: number): number | undefined {
-  if (replica.atMs === undefined) return undefined;
-  const { unseenSinceMs = nowMs } = state.nodeStatus.get(primaryNodeOf(state, replica) ?? "") ?? {};
-  return Math.max(0, unseenSinceMs - replica.atMs);
+  if (replica.snapshotAtMs === undefined) return undefined;
+  const { lastSeenAtMs = nowMs } = state.nodeStatus.get(primaryNodeOf(state, replica) ?? "") ?? {};
+  return Math.max(0, lastSeenAtMs - replica.snapshotAtMs);
 }

@@ -11,14 +11,11 @@ import { hasReleasedResources } from "./tasks.ts";
 /** A volume that no task may currently mount on these nodes. */
 export type LockedVolume = { readonly volume: string; readonly nodeIds: readonly NodeId[]; readonly reason: string };
 
-/**
- * Returns the volumes that are locked while a transfer puts their data in place. The transfer's `isHeld` field marks
- * the lock.
- */
+/** Returns the volumes that are locked while a transfer puts their data in place. */
 export function lockedVolumes({ volumeTransfer, volume, node }: State): readonly LockedVolume[] {
   // Fast path: this runs for every placement, and most clusters have no transfers.
   if (volumeTransfer.size === 0) return [];
-  return [...volumeTransfer.values()].flatMap(({ volumeIds, from, to, isHeld: isLocked }) =>
+  return [...volumeTransfer.values()].flatMap(({ volumeIds, from, to, isLocked }) =>
     isLocked !== true
       ? []
       : volumeIds.flatMap((id) => {

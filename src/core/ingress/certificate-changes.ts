@@ -38,7 +38,7 @@ export function certificateIssued(
 const MAX_RETRY_MS = 7 * 86_400_000;
 
 /**
- * Records a failed attempt, with its error in `trouble`. An existing certificate stays in use. The retry delay grows
+ * Records a failed attempt, with its error in `lastError`. An existing certificate stays in use. The retry delay grows
  * with each failure and is at least `waitMs`, the delay that the server requested.
  */
 export function certificateFailed(
@@ -54,7 +54,7 @@ export function certificateFailed(
   const record: Certificate = {
     ...recordKeepingCertificate(existingRecord, request),
     failures,
-    trouble: reason,
+    lastError: reason,
     nextTryAtMs: nowMs + Math.max(retryDelayMs(failures), Math.min(waitMs, MAX_RETRY_MS)),
   };
   return {
@@ -71,11 +71,11 @@ export function challengeStarted(
   { token, answer }: { readonly token: string; readonly answer: string },
 ): CertificateChangeSet {
   const existingRecord = state.certificate.get(request.name);
-  const { failures, trouble: lastError } = existingRecord ?? {};
+  const { failures, lastError } = existingRecord ?? {};
   const record: Certificate = {
     ...recordKeepingCertificate(existingRecord, request),
     ...(failures === undefined ? {} : { failures }),
-    ...(lastError === undefined ? {} : { trouble: lastError }),
+    ...(lastError === undefined ? {} : { lastError }),
     challenges: [{ token, answer }],
   };
   return { changes: [putChange(record)], events: [], result: undefined };
@@ -94,11 +94,11 @@ export function certificatesRemoved(state: State, certificates: readonly Certifi
 }
 
 /**
- * Classifies a certificate record: a user requested its renewal (`isAsked`), a user supplied it, it has been issued, or
- * it has not been issued yet.
+ * Classifies a certificate record: a user requested its renewal, a user supplied it, it has been issued, or it has not
+ * been issued yet.
  */
 export function classifyCertificate({
-  isAsked: isRenewalRequested,
+  isRenewalRequested,
   source,
   sealedPem,
 }: Certificate): "renewalRequested" | "own" | "issued" | "pending" {
@@ -118,10 +118,10 @@ function recordKeepingCertificate(existingRecord: Certificate | undefined, reque
   if (existingRecord?.sealedPem === undefined) return emptyRecord(existingRecord, request);
   const {
     challenges: _challenges,
-    isAsked: _isRenewalRequested,
+    isRenewalRequested: _isRenewalRequested,
     nextTryAtMs: _next,
     failures: _failures,
-    trouble: _lastError,
+    lastError: _lastError,
     ...rest
   } = existingRecord;
   return { ...rest, index: existingRecord.index + 1 };

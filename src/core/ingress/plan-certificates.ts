@@ -76,17 +76,14 @@ export function planCertificates(
   return { toObtain: dueCertificates, toDelete, nextCheckAtMs };
 }
 
-/**
- * Returns the time at which to obtain a certificate, in milliseconds. 0 means now. `isAsked` means that a user
- * requested a renewal.
- */
+/** Returns the time at which to obtain a certificate, in milliseconds. 0 means now. */
 function dueAt(
   record: Certificate | undefined,
   requirement: RequiredCertificate,
   jitter: number,
   renewalWindowOf: RenewalWindowLookup,
 ): number {
-  if (record === undefined || record.isAsked === true) return 0;
+  if (record === undefined || record.isRenewalRequested === true) return 0;
   const retryMs = record.nextTryAtMs ?? 0;
   const { notBeforeMs, notAfterMs } = record;
   if (record.source !== requirement.source || notBeforeMs === undefined || notAfterMs === undefined) return retryMs;

@@ -115,13 +115,13 @@ export function tickLeases(
   const toProbe: NodeId[] = [];
   const connecting = new Set<NodeId>();
   for (const [id, lease] of nodes) {
-    const silentMs = bootMs - lease.receivedMs;
-    if (lease.isConnecting === true && silentMs < LEASE_MS && !deadNodeIds.has(id)) connecting.add(id);
-    if (silentMs >= INDIRECT_PROBE_AFTER_MS && lease.indirectProbe === "none") {
+    const unresponsiveMs = bootMs - lease.receivedMs;
+    if (lease.isConnecting === true && unresponsiveMs < LEASE_MS && !deadNodeIds.has(id)) connecting.add(id);
+    if (unresponsiveMs >= INDIRECT_PROBE_AFTER_MS && lease.indirectProbe === "none") {
       toProbe.push(id);
       nodes.set(id, { ...lease, indirectProbe: "pending" });
     }
-    presence.set(id, presenceOf(nodes.get(id) ?? lease, silentMs, failoverSuspended));
+    presence.set(id, presenceOf(nodes.get(id) ?? lease, unresponsiveMs, failoverSuspended));
   }
   return { table: { nodes, failoverSuspended, lastTickMs: bootMs }, presence, toProbe, connecting };
 }
@@ -140,10 +140,10 @@ export function silenceOf(
   return receivedMs === undefined ? 0 : Math.max(0, Math.min(bootMs, lastTickMs + tickIntervalMs) - receivedMs);
 }
 
-function presenceOf(lease: NodeLease, silentMs: number, failoverSuspended: boolean): Presence {
-  if (silentMs < LEASE_MS) return lease.isConnected ? "ready" : "silent";
+function presenceOf(lease: NodeLease, unresponsiveMs: number, failoverSuspended: boolean): Presence {
+  if (unresponsiveMs < LEASE_MS) return lease.isConnected ? "ready" : "silent";
   if (failoverSuspended) return "silent";
-  const isProbePending = lease.indirectProbe === "pending" && silentMs < LEASE_MS + INDIRECT_PROBE_GRACE_MS;
+  const isProbePending = lease.indirectProbe === "pending" && unresponsiveMs < LEASE_MS + INDIRECT_PROBE_GRACE_MS;
   return isProbePending ? "silent" : "lost";
 }
 

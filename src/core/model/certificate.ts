@@ -21,14 +21,14 @@ export type Certificate = {
    */
   readonly challenges?: readonly { readonly token: string; readonly answer: string }[];
   /**
-   * The number of consecutive failures to issue it. `trouble` is the last error, and `nextTryAtMs` the time of the next
-   * retry.
+   * The number of consecutive failures to issue it. `lastError` is the last error, and `nextTryAtMs` the time of the
+   * next retry.
    */
   readonly failures?: number;
-  readonly trouble?: string;
+  readonly lastError?: string;
   readonly nextTryAtMs?: number;
   /** The user has requested an immediate renewal. */
-  readonly isAsked?: true;
+  readonly isRenewalRequested?: true;
 };
 
 /**

@@ -26,7 +26,7 @@ export type RemovedNode = {
   readonly cleanup?: {
     readonly untilMs: number;
     /** The reason why davit stopped retrying. Absent while it still retries. */
-    readonly givenUp?: string;
+    readonly abortReason?: string;
   };
   /** Set if the host joined again but no longer had the data of its volumes. */
   readonly isWithoutData?: true;
@@ -39,10 +39,10 @@ export type RemovedNode = {
 export type VolumeDeletion = {
   readonly id: string;
   /** The nodes whose data is still to be deleted. Never empty. */
-  readonly copies: readonly PendingDataDeletion[];
+  readonly targets: readonly PendingDataDeletion[];
   readonly stack?: string;
   /** When the deletion was requested. */
-  readonly askedAtMs: number;
+  readonly requestedAtMs: number;
 };
 
 /** A node on which the data of a removed volume must be deleted, if it exists. */

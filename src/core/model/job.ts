@@ -56,18 +56,18 @@ export type JobRun = {
 export type JobState = {
   readonly id: ServiceId;
   /** Number of the last run. */
-  readonly runs: number;
+  readonly lastRunNumber: number;
   /** Number of the last run that succeeded; 0 for none. */
-  readonly succeeded: number;
+  readonly lastSucceededRun: number;
   /** The last value of `Service.job.requested` that was handled. */
   readonly requested: number;
   /** The deployment key (force counter and template hash) of the last deployment that started a run. */
-  readonly made: string;
+  readonly deploymentKey: string;
   /** Identifies the schedule from which `nextTickAtMs`, the next scheduled time, was calculated. */
   readonly scheduleKey: string;
   readonly nextTickAtMs?: number;
   /** Maps each job in this job's `after` list to the number of its last successful run that triggered this job. */
-  readonly followed: Readonly<Record<string, number>>;
+  readonly triggeringRuns: Readonly<Record<string, number>>;
 };
 
 /** Returns the key of a run's record. */

@@ -10,5 +10,5 @@ export type Move = {
    * Set for moves that davit starts automatically. Such a move waits until no other task of the service is changing,
    * even if the update policy allows parallel changes.
    */
-  readonly alone?: true;
+  readonly isExclusive?: true;
 };

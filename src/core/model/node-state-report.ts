@@ -13,11 +13,11 @@ export type NodeStateReport = {
    */
   readonly chain: EpochChain;
   /** True if another coordinator is connected and renews the node's lease. */
-  readonly isDriven: boolean;
+  readonly hasCoordinator: boolean;
   readonly tasks: readonly TaskAssignment[];
   readonly statuses: readonly TaskStatus[];
   /** The node's routes, without secrets. */
   readonly routes: readonly RoutesSection[];
   /** Names of the encrypted state backups that the node stores. */
-  readonly copies: readonly string[];
+  readonly stateBackups: readonly string[];
 };

@@ -109,11 +109,11 @@ export type Service = {
    * The reduced number of replicas while the service is scaled down because it is idle. Absent otherwise. The next
    * change of the service clears it.
    */
-  readonly asleep?: number;
+  readonly idleReplicas?: number;
   /** Set if the stack is a preview: the time at which it is removed. */
   readonly expiresAtMs?: WallMs;
   /** Users' requests for the current rollout, such as pause or promote. The next change clears it. */
-  readonly asked?: RolloutRequest;
+  readonly rolloutRequest?: RolloutRequest;
 };
 
 /**
@@ -187,7 +187,7 @@ export type Task = {
    * Why the task is not running: no node is eligible (most frequent reason first), or the node with its data is down.
    * Absent if nothing blocks it.
    */
-  readonly waiting?: string;
+  readonly waitReason?: string;
   /**
    * Set if the task is waiting for another task of its slot to stop ("task") or for a dependency to start ("service").
    * Absent if it only waits for a node with capacity.
@@ -209,11 +209,11 @@ export type Task = {
    * The first phase of a planned stop: when the task was removed from the routes, and the first generation of routes
    * without it.
    */
-  readonly withdrawal?: { readonly startedAtMs: WallMs; readonly routesGeneration: number };
+  readonly deregistration?: { readonly startedAtMs: WallMs; readonly routesGeneration: number };
   /** Only for tasks with a task lease: the first generation of assignments that orders the task to stop. */
-  readonly endsFrom?: number;
+  readonly stopGeneration?: number;
   /** Set once the task has stopped and released its address, which another task may now have. */
-  readonly released?: true;
+  readonly isAddressReleased?: true;
   /**
    * Set if the running container was updated in place to `specVersion`: the previous version, the time, and the number
    * of failed attempts until then.
@@ -348,7 +348,7 @@ export type NodeStatus = {
   readonly kernel: string;
   readonly resources: ResourceAmounts;
   /** When the node was last seen. Set only while the node is lost. */
-  readonly unseenSinceMs?: WallMs;
+  readonly lastSeenAtMs?: WallMs;
   /**
    * The last times the node was lost (at most 5), newest last. After two losses in ten minutes, the scheduler ranks it
    * lower for ten minutes.
@@ -364,7 +364,7 @@ export type NodeStatus = {
   /** The node's WireGuard public key in base64. The private key never leaves the node. */
   readonly meshKey?: string;
   /** The error that prevents the node from applying its routes. Absent if there is none. */
-  readonly networkTrouble?: string;
+  readonly networkError?: string;
   /** The node's active problems. Absent if there are none, or if the agent is too old to report them. */
   readonly conditions?: NodeConditions;
   /** The input for the condition `mesh`. The peers may be down. Older agents do not report this. */
@@ -375,17 +375,17 @@ export type NodeStatus = {
 
 export type Volume = VolumeSpec & {
   /**
-   * Set for a per-replica volume. `of` is the name of the declared volume, and `slot` is the replica's slot. The
-   * control loop creates the volume together with the replica's first task.
+   * Set for a per-replica volume. `templateName` is the name of the declared volume, and `slot` is the replica's slot.
+   * The control loop creates the volume together with the replica's first task.
    */
-  readonly replica?: { readonly of: string; readonly slot: number };
+  readonly replica?: { readonly templateName: string; readonly slot: number };
   /**
    * The stack whose Compose file set the backup settings (`backup`) and replica settings (`copy`), if that stack does
    * not own the volume.
    */
   readonly settingsStack?: string;
   /** Set if this volume holds data that an import or a restore replaced. It is the name of the original volume. */
-  readonly replacedIn?: string;
+  readonly originalName?: string;
   /** Set if the volume belongs to a preview: the time at which it is deleted. */
   readonly expiresAtMs?: WallMs;
   /**
@@ -445,10 +445,10 @@ export type RecordKinds = {
   readonly volumeDeletion: VolumeDeletion;
   readonly volumeTransfer: VolumeTransfer;
   readonly volumeBackup: VolumeBackup;
-  readonly volumeCopy: VolumeReplica;
+  readonly volumeReplica: VolumeReplica;
   readonly image: StoredImage;
   readonly network: Network;
-  readonly freedAddress: QuarantinedAddress;
+  readonly quarantinedAddress: QuarantinedAddress;
   /**
    * The contents of a config. Key: their SHA-256, so a record never changes. Written by deploys, deleted by the control
    * loop.

@@ -17,7 +17,7 @@ export type Rollout = {
   readonly completedAtMs?: WallMs;
   readonly message: string;
   /** Set while the rollout is blocked by a dependency. `message` names that service. */
-  readonly isHeld?: true;
+  readonly isBlocked?: true;
   /** When the last batch became healthy. The next batch starts `delayMs` later. */
   readonly batchDoneAtMs?: WallMs;
   /** When all tasks were healthy. The monitor period (`monitorMs`) starts then. */
@@ -25,22 +25,22 @@ export type Rollout = {
   /** Tasks of `toVersion` that failed in this rollout. Each counts once. */
   readonly failedTaskIds: readonly TaskId[];
   /** How many of the failed tasks are ignored because a user resumed the rollout. */
-  readonly forgiven?: number;
+  readonly ignoredFailures?: number;
   /** The number of unhealthy tasks when the rollout completed. Absent means 0. */
   readonly unhealthy?: number;
   /**
-   * `done` is the highest number of updated slots so far, `of` is the total number of slots, and `atMs` is when `done`
-   * last increased. The progress deadline is measured from `atMs`.
+   * `done` is the highest number of updated slots so far, `total` is the total number of slots, and `atMs` is when
+   * `done` last increased. The progress deadline is measured from `atMs`.
    */
-  readonly progress?: { readonly done: number; readonly of: number; readonly atMs: WallMs };
+  readonly progress?: { readonly done: number; readonly total: number; readonly atMs: WallMs };
   /** Since when all canary or blue-green preview tasks have been continuously healthy. */
   readonly healthySinceMs?: WallMs;
   /** When the canary or preview phase ended with a promotion. */
   readonly promotedAtMs?: WallMs;
-  /** Set while paused: the previous state, the time of the pause, and whether a user paused it (`byHand`). */
-  readonly paused?: { readonly from: RolloutState; readonly atMs: WallMs; readonly byHand: boolean };
+  /** Set while paused: the previous state, the time of the pause, and whether a user paused it. */
+  readonly paused?: { readonly from: RolloutState; readonly atMs: WallMs; readonly isManual: boolean };
   /** How many promote and resume requests have been handled. Absent means none. */
-  readonly answered?: Omit<RolloutRequest, "paused">;
+  readonly handledRequests?: Omit<RolloutRequest, "paused">;
 };
 
 export type UpdateStatus = {

@@ -7,19 +7,19 @@ export const MIN_IDLE_MS = 10_000;
 export const MAX_WAKE_PORTS = 20;
 
 /**
- * Returns the configured number of replicas, or the reduced number (`asleep`) while the service sleeps, or 0
- * while it is stopped. Returns undefined if the service is not replicated.
+ * Returns the configured number of replicas, or the reduced number while the service sleeps, or 0 while it is stopped.
+ * Returns undefined if the service is not replicated.
  */
-export function desiredReplicas(service: Pick<Service, "mode" | "asleep" | "stopped">): number | undefined {
-  const { mode, asleep: idleReplicas, stopped } = service;
+export function desiredReplicas(service: Pick<Service, "mode" | "idleReplicas" | "stopped">): number | undefined {
+  const { mode, idleReplicas, stopped } = service;
   if (mode.kind !== "replicated") return undefined;
   return stopped === true ? 0 : Math.min(idleReplicas ?? mode.replicas, mode.replicas);
 }
 
-/** Returns the service without its `asleep` field, so that it has its configured number of replicas again. */
-export function withoutSleep<Kind extends Pick<Service, "asleep">>({
-  asleep: _asleep,
+/** Returns the service without its `idleReplicas` field, so that it has its configured number of replicas again. */
+export function withoutSleep<Kind extends Pick<Service, "idleReplicas">>({
+  idleReplicas: _asleep,
   ...rest
-}: Kind): Omit<Kind, "asleep"> {
+}: Kind): Omit<Kind, "idleReplicas"> {
   return rest;
 }

@@ -64,7 +64,7 @@ export type FailedBackups = {
   /** The period in which backups have failed since that snapshot. */
   readonly span?: TimeSpan | undefined;
   /** The IDs of earlier incomplete snapshots. */
-  readonly unmarked: readonly string[];
+  readonly untaggedSnapshotIds: readonly string[];
 };
 
 /** The backup state of one volume. Key: the volume's id. */
@@ -76,7 +76,7 @@ export type VolumeBackup = {
    * The settings with which the existing backups were made: the repository and the secret with its password. Once this
    * is set, the repository must exist, and davit does not create it again.
    */
-  readonly used?: Pick<BackupSpec, "repository" | "secretEnv" | "sshKey"> & { readonly password: string };
+  readonly usedSettings?: Pick<BackupSpec, "repository" | "secretEnv" | "sshKey"> & { readonly password: string };
   readonly run?: BackupRun;
   /** The repositories whose backups are earlier states of the volume's current data. */
   readonly ownRepositories?: readonly string[];
@@ -85,26 +85,26 @@ export type VolumeBackup = {
   /** The transfer that activates a restored backup, and the repository that the backup is from. */
   readonly stagedRestore?: { readonly transferId: string; readonly repository: string };
   /** The last successful backup. `warnings` name the parts of the settings that had no effect. */
-  readonly last?: {
+  readonly lastBackup?: {
     readonly atMs: number;
     readonly snapshot: string;
     readonly bytes: number;
     readonly warnings?: readonly string[];
   };
   /**
-   * The period in which backups have failed since `last`: from the start of the first failed attempt to the end of the
-   * last.
+   * The period in which backups have failed since `lastBackup`: from the start of the first failed attempt to the end
+   * of the last.
    */
   readonly failedSpan?: TimeSpan;
   /**
-   * The IDs of snapshots before `last` that could not be marked as incomplete in the repository, for example because it
-   * was locked.
+   * The IDs of snapshots before `lastBackup` that could not be marked as incomplete in the repository, for example
+   * because it was locked.
    */
-  readonly unmarked?: readonly string[];
+  readonly untaggedSnapshotIds?: readonly string[];
   /** The last successful test restore. */
-  readonly verified?: { readonly atMs: number; readonly files: number; readonly bytes: number };
+  readonly lastVerification?: { readonly atMs: number; readonly files: number; readonly bytes: number };
   /** The error of each operation whose last run failed. */
-  readonly failed?: Readonly<Partial<Record<BackupOperation, RunFailure>>>;
+  readonly lastFailures?: Readonly<Partial<Record<BackupOperation, RunFailure>>>;
   /** The next scheduled backup and verification. */
-  readonly due?: Readonly<Partial<Record<"backup" | "verify", NextScheduledRun>>>;
+  readonly nextRuns?: Readonly<Partial<Record<"backup" | "verify", NextScheduledRun>>>;
 };

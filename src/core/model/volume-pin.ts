@@ -16,18 +16,18 @@ export type VolumePin = {
    * The nodes where the volume was created, because a task has run with it there. If the volume is missing on such a
    * node, tasks fail instead of starting with an empty volume.
    */
-  readonly madeOn?: readonly NodeId[];
+  readonly createdOnNodeIds?: readonly NodeId[];
   /** Nodes with stale data that a user has abandoned. No task starts on that data unless the user requests it. */
-  readonly old?: readonly NodeId[];
+  readonly staleNodeIds?: readonly NodeId[];
   /**
    * Set if the volume's earlier data was abandoned or moved. Normally an ended task shows that the volume was created
    * on its node. With this flag it does not, because the task may have used the earlier data.
    */
-  readonly isRenewed?: true;
+  readonly hasReplacedData?: true;
   /** The generation of the current data. Absent until a node has reported the data, and after davit 0.2.0 changed the pin. */
   readonly lineage?: Lineage;
   /** When a task last had the stale data, by node ID. During a conflict, it covers the current data too. */
-  readonly oldUsedAtMs?: Readonly<Record<string, number>>;
+  readonly staleUsedAtMs?: Readonly<Record<string, number>>;
   /** Set if the node on which the volume was created no longer has it. */
   readonly isMissing?: true;
   /** Set while davit cannot tell which copy is the newest. */

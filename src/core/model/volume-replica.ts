@@ -17,13 +17,13 @@ export type VolumeReplica = {
   /** The node that stores the replica. */
   readonly nodeId: NodeId;
   /** The time of the replica's snapshot. Absent until the first one is complete. */
-  readonly atMs?: WallMs;
+  readonly snapshotAtMs?: WallMs;
   /** The time of a newer snapshot that has arrived and is replacing the current one. */
-  readonly arrivedAtMs?: WallMs;
-  /** The histories that the sources had at `arrivedAtMs`, in the order of `volumeIds`. Agents of 0.2.0 have none. */
+  readonly stagedAtMs?: WallMs;
+  /** The histories that the sources had at `stagedAtMs`, in the order of `volumeIds`. Agents of 0.2.0 have none. */
   readonly stagedHistories?: readonly DataHistory[];
   /** When the last sync ended. */
-  readonly doneAtMs?: WallMs;
+  readonly syncEndedAtMs?: WallMs;
   /**
    * Set if the replica includes empty volumes. Version 0.2.0 omitted them, so a replica without this flag is synced
    * immediately.

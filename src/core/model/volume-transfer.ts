@@ -20,7 +20,7 @@ export type VolumeTransfer = {
    * Set while the volumes are locked: no task may use them until the data is in place. Before that, their services keep
    * running while most of the data is copied.
    */
-  readonly isHeld?: true;
+  readonly isLocked?: true;
   /** The error of the last attempt. */
   readonly failure?: string;
   /** The number of failed attempts. Absent means 0. */

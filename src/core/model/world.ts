@@ -36,14 +36,14 @@ export type NodeProgress = {
   /** A planned stop of a task waits until nodes have applied the routes without it. */
   readonly routesApplied: number;
   /** The generation of assignments that the node has applied. */
-  readonly workApplied: number;
+  readonly assignmentsApplied: number;
 };
 
 export type World = {
   readonly state: State;
   readonly presence: ReadonlyMap<NodeId, Presence>;
   /** The latest metrics of each node. */
-  readonly measured: ReadonlyMap<NodeId, NodeMetrics>;
+  readonly metrics: ReadonlyMap<NodeId, NodeMetrics>;
   readonly progress: ReadonlyMap<NodeId, NodeProgress>;
   /**
    * Nodes that have not connected since the coordinator started and are still in their grace period. Absent if there
@@ -51,12 +51,12 @@ export type World = {
    */
   readonly connecting?: ReadonlySet<NodeId>;
   /** Nodes whose agents last reported that the host is shutting down. Absent if there are none. */
-  readonly leaving?: ReadonlySet<NodeId>;
+  readonly shuttingDown?: ReadonlySet<NodeId>;
   /**
    * Returns how long a node has not responded, in milliseconds of boot time, or 0 for an unknown node. The count
    * restarts when the coordinator starts or stalls, and when failover resumes.
    */
-  readonly silentMs: (id: NodeId) => number;
+  readonly unresponsiveMs: (id: NodeId) => number;
   /** True while more than half of the nodes are not responding. No task is replaced then. */
   readonly failoverSuspended: boolean;
   /** The generation of the newest routes, or 0 if there are none yet. */
@@ -78,10 +78,10 @@ export const RECORD_KINDS: readonly RecordKind[] = [
   "volumeDeletion",
   "volumeTransfer",
   "volumeBackup",
-  "volumeCopy",
+  "volumeReplica",
   "image",
   "network",
-  "freedAddress",
+  "quarantinedAddress",
   "configFile",
   "secret",
   "secretValue",
@@ -113,10 +113,10 @@ export function emptyState(): MutableState {
     volumeDeletion: new Map(),
     volumeTransfer: new Map(),
     volumeBackup: new Map(),
-    volumeCopy: new Map(),
+    volumeReplica: new Map(),
     image: new Map(),
     network: new Map(),
-    freedAddress: new Map(),
+    quarantinedAddress: new Map(),
     configFile: new Map(),
     secret: new Map(),
     secretValue: new Map(),

@@ -42,17 +42,14 @@ export class ClusterUsage {
   /** Nodes whose allocations changed since the last ranking. The code that updates the ranking clears this set. */
   readonly changedNodes = new Set<NodeUsage>();
 
-  /**
-   * `hasRoutes` means that nodes route by address, so an address is free only after all nodes have dropped it. A volume
-   * pin's `old` field lists the nodes with stale data.
-   */
+  /** `hasRoutes` means that nodes route by address, so an address is free only after all nodes have dropped it. */
   constructor(state: State, hasRoutes: boolean) {
     this.#state = state;
     this.#hasRoutes = hasRoutes;
     for (const node of state.node.values()) this.#usages.set(node.id, emptyUsage(node, state.nodeStatus.get(node.id)));
     for (const volume of state.volume.values()) {
       if (!isPinnedVolume(volume) || volume.perReplica === true) continue;
-      const { nodeIds = [], old: staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+      const { nodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
       this.#pins.set(volume.name, { volume, nodeIds, staleNodeIds });
     }
     for (const task of state.task.values()) if (task.nodeId !== undefined) this.allocate(task, task.nodeId);
@@ -131,7 +128,7 @@ export class ClusterUsage {
   /** Reserves quarantined addresses, because some node may still route to them. */
   #reserveQuarantinedAddresses(): void {
     const bySubnet = new Map([...this.#usages.values()].map((usage) => [prefixOf(usage.node.subnet), usage]));
-    for (const { id, generation = Infinity } of this.#state.freedAddress.values()) {
+    for (const { id, generation = Infinity } of this.#state.quarantinedAddress.values()) {
       const usage = bySubnet.get(prefixOf(id));
       if (usage === undefined) continue;
       recordAddressUse(usage, id, true, 0);
@@ -148,7 +145,7 @@ export class ClusterUsage {
     if (usage === undefined) return;
     this.changedNodes.add(usage);
     const holdsResources = !hasReleasedResources(this.#state, task);
-    const isRouted = this.#hasRoutes && task.released !== true;
+    const isRouted = this.#hasRoutes && task.isAddressReleased !== true;
     if (task.address !== undefined) recordAddressUse(usage, task.address, holdsResources || isRouted, task.createdAtMs);
     if (!holdsResources) return;
     this.#countTask(usage, task, 1);
@@ -171,11 +168,11 @@ export class ClusterUsage {
   }
 
   /**
-   * Whether a task is being stopped, by this plan or an earlier one. `withdrawal` is set once an earlier plan has
+   * Whether a task is being stopped, by this plan or an earlier one. `deregistration` is set once an earlier plan has
    * removed the task from the routes.
    */
-  isTerminating({ id, withdrawal }: Task): boolean {
-    return withdrawal !== undefined || this.#terminating.has(id);
+  isTerminating({ id, deregistration }: Task): boolean {
+    return deregistration !== undefined || this.#terminating.has(id);
   }
 
   /** Calls `query` as if this task were not on its node, to check whether a replacement would fit there. */

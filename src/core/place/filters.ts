@@ -44,12 +44,12 @@ export function filterFailure(context: SchedulingContext, usage: NodeUsage): Fil
 }
 
 /**
- * Whether a node that is still connecting will be eligible once it has connected. A node recorded as lost
- * (`unseenSinceMs`) does not count.
+ * Whether a node that is still connecting will be eligible once it has connected. A node recorded as lost does not
+ * count.
  */
 export function isFeasibleOnceConnected(context: SchedulingContext, usage: NodeUsage): boolean {
   const { world } = context;
-  if (world.connecting?.has(usage.node.id) !== true || usage.status?.unseenSinceMs !== undefined) return false;
+  if (world.connecting?.has(usage.node.id) !== true || usage.status?.lastSeenAtMs !== undefined) return false;
   return firstFailure(FILTERS_IGNORING_CONNECTION, context, usage) === undefined;
 }
 
@@ -84,8 +84,8 @@ function checkAvailability(_context: SchedulingContext, { node }: NodeUsage): Fi
 function checkConnection({ world }: SchedulingContext, { node, status }: NodeUsage): FilterFailure | undefined {
   const presence = world.presence.get(node.id);
   if (presence === "ready")
-    return world.leaving?.has(node.id) === true ? failure("is shutting down", "are shutting down") : undefined;
-  if (presence === "lost" || status?.unseenSinceMs !== undefined) return failure("is down", "are down");
+    return world.shuttingDown?.has(node.id) === true ? failure("is shutting down", "are shutting down") : undefined;
+  if (presence === "lost" || status?.lastSeenAtMs !== undefined) return failure("is down", "are down");
   return failure("does not answer", "do not answer");
 }
 
@@ -105,7 +105,7 @@ function checkVolumes(
   const lockedVolume = volumeLocks.find(({ nodeIds }) => nodeIds.includes(node.id));
   if (lockedVolume !== undefined)
     return failure(`waits for data of volume ${lockedVolume.volume}`, `wait for data of volume ${lockedVolume.volume}`);
-  const deletion = deletions.find(({ copies: pendingTargets }) =>
+  const deletion = deletions.find(({ targets: pendingTargets }) =>
     pendingTargets.some(({ nodeId }) => nodeId === node.id),
   );
   if (deletion !== undefined)
@@ -229,7 +229,9 @@ export function eligibleNodes(world: World, version: ServiceVersion, tasks: read
       )
         return false;
       const acceptsTasks =
-        node.availability === "active" && presence.get(node.id) === "ready" && world.leaving?.has(node.id) !== true;
+        node.availability === "active" &&
+        presence.get(node.id) === "ready" &&
+        world.shuttingDown?.has(node.id) !== true;
       return nodesWithTask.has(node.id) || (acceptsTasks && engineCondition(state, node.id) === undefined);
     })
     .map((node) => node.id)

@@ -290,7 +290,7 @@ function unavailabilityOf(world: World, node: Node): string | undefined {
 }
 
 function isRecordedAsLost(world: World, node: Node): boolean {
-  return world.state.nodeStatus.get(node.id)?.unseenSinceMs !== undefined;
+  return world.state.nodeStatus.get(node.id)?.lastSeenAtMs !== undefined;
 }
 
 function compare(a: string, b: string): number {

@@ -83,7 +83,7 @@ export function nodeComparator(scores: readonly Score[]): (a: NodeUsage, b: Node
 }
 
 /** Returns a node's measured CPU or memory load as a fraction, whichever is larger. Returns 0 without metrics. */
-function busyFraction({ measured: metricsByNode }: World, { node, status }: NodeUsage): number {
+function busyFraction({ metrics: metricsByNode }: World, { node, status }: NodeUsage): number {
   const metrics = metricsByNode.get(node.id);
   if (metrics === undefined) return 0;
   const memory = metrics.memoryUsedBytes / (status?.resources.memoryBytes || Number.POSITIVE_INFINITY);

@@ -59,7 +59,7 @@ export function planRebalance(currentWorld: World, nowMs: number, onlyServiceId?
 /** Returns the world without temporary differences between nodes: metrics and recent losses. */
 function withoutTemporaryData(world: World): World {
   const nodeStatus = new Map([...world.state.nodeStatus].map(([id, status]) => [id, { ...status, lostAtMs: [] }]));
-  return { ...world, state: { ...world.state, nodeStatus }, measured: new Map() };
+  return { ...world, state: { ...world.state, nodeStatus }, metrics: new Map() };
 }
 
 /**
@@ -97,12 +97,10 @@ function immovableFollowerReason(state: State, { name }: Service): string | unde
   return undefined;
 }
 
-/**
- * Returns the service's tasks that should run and have not been removed from the routes (`withdrawal`), sorted by slot.
- */
+/** Returns the service's tasks that should run and have not been removed from the routes, sorted by slot. */
 function activeTasksOf({ state }: World, id: string): readonly Task[] {
   return [...state.task.values()]
-    .filter((task) => task.serviceId === id && task.desired === "running" && task.withdrawal === undefined)
+    .filter((task) => task.serviceId === id && task.desired === "running" && task.deregistration === undefined)
     .sort((a, b) => a.slot - b.slot || (a.id < b.id ? -1 : 1));
 }
 
@@ -169,7 +167,9 @@ export type SingleNodeService = {
 /** Returns the services whose tasks all run on one node, sorted by name. Services with pending moves are included. */
 export function singleNodeServices(world: World, nowMs: number): readonly SingleNodeService[] {
   const { state } = world;
-  const activeTasks = state.task.values().filter((task) => task.desired === "running" && task.withdrawal === undefined);
+  const activeTasks = state.task
+    .values()
+    .filter((task) => task.desired === "running" && task.deregistration === undefined);
   const byService = Map.groupBy(activeTasks, ({ serviceId }) => serviceId);
   const onOneNode = [...state.service.values()]
     .filter(({ id, mode, moves }) => {

@@ -61,13 +61,13 @@ function mapTimestamps(state: State, mapTime: TimeMapper): readonly Change[] {
     ...[...state.run.values()]
       .filter(({ endedAtMs }) => endedAtMs === undefined)
       .map((run): Change => putChange("run", mapRunTimes(run, mapTime))),
-    ...[...state.volumeCopy.values()].map((replica): Change =>
-      putChange("volumeCopy", mapVolumeReplicaTimes(replica, mapTime)),
+    ...[...state.volumeReplica.values()].map((replica): Change =>
+      putChange("volumeReplica", mapVolumeReplicaTimes(replica, mapTime)),
     ),
   ];
 }
 
-function putChange<Kind extends "rollout" | "task" | "nodeStatus" | "run" | "volumeCopy">(
+function putChange<Kind extends "rollout" | "task" | "nodeStatus" | "run" | "volumeReplica">(
   kind: Kind,
   record: Extract<Change, { op: "put"; kind: Kind }>["record"],
 ): Change {
@@ -85,12 +85,12 @@ function mapRolloutTimes(rollout: Rollout, mapTime: TimeMapper): Rollout {
 }
 
 function mapTaskTimes(task: Task, mapTime: TimeMapper): Task {
-  const { withdrawal, resize } = task;
+  const { deregistration, resize } = task;
   return {
     ...mapTimeFields(task, ["createdAtMs", "assignedAtMs", "endedAtMs"], mapTime),
-    ...(withdrawal === undefined
+    ...(deregistration === undefined
       ? {}
-      : { withdrawal: { ...withdrawal, startedAtMs: mapTime(withdrawal.startedAtMs) } }),
+      : { deregistration: { ...deregistration, startedAtMs: mapTime(deregistration.startedAtMs) } }),
     ...(resize === undefined ? {} : { resize: { ...resize, atMs: mapTime(resize.atMs) } }),
   };
 }
@@ -98,7 +98,7 @@ function mapTaskTimes(task: Task, mapTime: TimeMapper): Task {
 function mapNodeStatusTimes(status: NodeStatus, mapTime: TimeMapper): NodeStatus {
   const { conditions } = status;
   return {
-    ...mapTimeFields(status, ["unseenSinceMs"], mapTime),
+    ...mapTimeFields(status, ["lastSeenAtMs"], mapTime),
     lostAtMs: status.lostAtMs.map((atMs) => mapTime(atMs)),
     ...(conditions === undefined
       ? {}
@@ -115,7 +115,7 @@ function mapRunTimes(run: JobRun, mapTime: TimeMapper): JobRun {
 }
 
 function mapVolumeReplicaTimes(replica: VolumeReplica, mapTime: TimeMapper): VolumeReplica {
-  return mapTimeFields(replica, ["atMs", "arrivedAtMs", "doneAtMs", "gaveUpAtMs"], mapTime);
+  return mapTimeFields(replica, ["snapshotAtMs", "stagedAtMs", "syncEndedAtMs", "gaveUpAtMs"], mapTime);
 }
 
 function mapTimeFields<Kind extends object>(record: Kind, names: readonly (keyof Kind)[], mapTime: TimeMapper): Kind {

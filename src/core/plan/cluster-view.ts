@@ -121,8 +121,13 @@ export class ClusterView {
   /** Whether this time has been reached. If not, schedules the planner to run again at that time. */
   isDue(atMs: number): boolean {
     if (atMs <= this.nowMs) return true;
-    this.#wakeAtMs = Math.min(this.#wakeAtMs ?? atMs, atMs);
+    this.planAgainAt(atMs);
     return false;
+  }
+
+  /** Schedules the planner to run again at that time, if it is in the future. */
+  planAgainAt(atMs: number): void {
+    if (atMs > this.nowMs) this.#wakeAtMs = Math.min(this.#wakeAtMs ?? atMs, atMs);
   }
 
   /** Returns a snapshot of a service with its tasks, oldest first. */
@@ -158,9 +163,9 @@ export class ClusterView {
   #isTerminating(task: Task): boolean {
     const world = this.#world;
     if (hasTaskLease(world, task))
-      return task.desired === "running" ? task.withdrawal !== undefined : this.mayStillRun(task);
+      return task.desired === "running" ? task.deregistration !== undefined : this.mayStillRun(task);
     if (task.nodeId === undefined || isOnLostNode(world, task)) return false;
-    return task.desired === "running" ? task.withdrawal !== undefined : !hasReleasedResources(world.state, task);
+    return task.desired === "running" ? task.deregistration !== undefined : !hasReleasedResources(world.state, task);
   }
 
   /**
@@ -173,9 +178,9 @@ export class ClusterView {
     if (task.nodeId === undefined || isOnDeadNode(world, task) || hasReleasedResources(world.state, task)) return false;
     if (!hasTaskLease(world, task)) return !isOnLostNode(world, task);
     if (task.desired === "running") return true;
-    // `endsFrom` is the first generation that orders the stop. Until it exists, a node may still get the old
+    // `stopGeneration` is the first generation that orders the stop. Until it exists, a node may still get the old
     // assignments.
-    if (world.routesGeneration < (task.endsFrom ?? 0)) return true;
+    if (world.routesGeneration < (task.stopGeneration ?? 0)) return true;
     return !this.isSilentFor(task.nodeId, taskReplacementDelayMs(world, task));
   }
 
@@ -237,7 +242,7 @@ export class ClusterView {
     if (!isLost(this.#world, id)) return false;
     // Silence is measured with the boot clock, but the wall clock may jump. So this service is checked in every plan.
     this.#needsRecheck = true;
-    const remainingMs = ms - this.#world.silentMs(id);
+    const remainingMs = ms - this.#world.unresponsiveMs(id);
     return this.isDue(this.nowMs + Math.max(0, remainingMs));
   }
 
@@ -297,10 +302,10 @@ export class ClusterView {
   }
 
   /** Returns the number of the last successful run of each named job, by job ID. */
-  successesOf(names: readonly string[]): JobState["followed"] {
+  successesOf(names: readonly string[]): JobState["triggeringRuns"] {
     if (names.length > 0) this.#isClusterWide = true;
     const jobs = names.flatMap((name) => serviceNamed(this.#world, name) ?? []);
-    return Object.fromEntries(jobs.map(({ id }) => [id, this.#world.state.job.get(id)?.succeeded ?? 0]));
+    return Object.fromEntries(jobs.map(({ id }) => [id, this.#world.state.job.get(id)?.lastSucceededRun ?? 0]));
   }
 
   /** The allocations on each node. They are computed on first use, because most plans place nothing. */
@@ -363,7 +368,7 @@ export class ClusterView {
   usesVolumePendingDeletion({ nodeId, volumes }: Task): boolean {
     const { volumeDeletion } = this.#world.state;
     if (volumeDeletion.size === 0) return false;
-    return volumes.some((name) => volumeDeletion.get(name)?.copies.some((copy) => copy.nodeId === nodeId) === true);
+    return volumes.some((name) => volumeDeletion.get(name)?.targets.some((copy) => copy.nodeId === nodeId) === true);
   }
 
   /** Whether a node's agent can prepare a task without starting it. */

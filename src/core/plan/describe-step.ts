@@ -15,7 +15,7 @@ export function describeStep(step: Step, state: State): string {
     case "create": {
       const { task } = step;
       const nodeSuffix = task.nodeId === undefined ? "" : ` on ${nodeName(state, task.nodeId)}`;
-      const waitSuffix = task.nodeId === undefined ? `; it waits: ${task.waiting ?? "no node yet"}` : "";
+      const waitSuffix = task.nodeId === undefined ? `; it waits: ${task.waitReason ?? "no node yet"}` : "";
       return `${task.onlyPrepare === true ? "prepare" : "create"} ${taskName(task, state)} (version ${task.specVersion})${nodeSuffix}: ${step.reason}${waitSuffix}`;
     }
     case "place":
@@ -30,41 +30,41 @@ export function describeStep(step: Step, state: State): string {
       return `change the limits of ${nameOf(step.taskId, state)} in place, to those of version ${step.version}`;
     case "pin":
       return `volume ${state.volume.get(step.volumeId)?.name ?? step.volumeId} has its data on ${nodeName(state, step.nodeId)} from now on`;
-    case "withdraw":
+    case "deregister":
       return `remove ${nameOf(step.taskId, state)} from all routes: ${step.reason}`;
     case "stop":
       return `stop ${nameOf(step.taskId, state)}: ${step.reason}`;
-    case "forget":
+    case "removeTask":
       return `delete ended task ${nameOf(step.taskId, state)}`;
     case "rollout":
       return `rollout of ${state.service.get(step.rollout.id)?.name ?? step.rollout.id}: ${step.rollout.state}: ${step.reason}`;
     case "progress": {
-      const { done = 0, of = 0 } = step.rollout.progress ?? {};
-      return `rollout of ${state.service.get(step.rollout.id)?.name ?? step.rollout.id}: ${done} of ${of} slots are done`;
+      const { done = 0, total = 0 } = step.rollout.progress ?? {};
+      return `rollout of ${state.service.get(step.rollout.id)?.name ?? step.rollout.id}: ${done} of ${total} slots are done`;
     }
-    case "weigh":
+    case "setWeight":
       return `weight of ${step.taskIds.map((id) => nameOf(id, state)).join(", ")}: ${step.weight} from now on`;
     case "rollback":
       return `roll ${step.service.name} back to version ${step.toVersion}: ${step.reason}`;
-    case "stable":
+    case "markStable":
       return `version ${step.version} of ${step.service.name} is stable`;
-    case "moved":
+    case "saveMoves":
       return `${step.service.name} has ${step.moves.length === 1 ? "1 task" : `${step.moves.length} tasks`} left to move: ${step.reason}`;
-    case "clear":
+    case "removeServiceRecords":
       return `clear the records of removed service ${step.serviceId}`;
     case "job":
       return `save the state of job ${state.service.get(step.job.id)?.name ?? step.job.id}`;
     case "run":
       return `run ${step.run.number} of ${state.service.get(step.run.serviceId)?.name ?? step.run.serviceId}: ${step.run.state}${step.reason === "" ? "" : `: ${step.reason}`}`;
-    case "forgetRun":
+    case "removeRun":
       return `delete run ${step.run.number} of ${state.service.get(step.run.serviceId)?.name ?? step.run.serviceId}`;
-    case "release":
+    case "quarantineAddresses":
       return `routes ${step.generation} no longer contain ${pluralize(step.taskIds.length + step.pendingAddresses.length, "address")}`;
-    case "free":
+    case "freeAddresses":
       return `${pluralize(step.addresses.length, "address")} can be reused: no node routes to it any more`;
-    case "dropConfigs":
+    case "removeConfigs":
       return `drop ${step.ids.length === 1 ? "a config" : `${step.ids.length} configs`} that no stored version mounts`;
-    case "dropSecrets":
+    case "removeSecrets":
       return `drop ${step.ids.length === 1 ? "an old value of a secret" : `${step.ids.length} old values of secrets`}`;
     default:
       return assertNever(step);
@@ -126,20 +126,20 @@ export function stepToEvent(step: Step, state: State): EventDraft | undefined {
       };
     }
     case "job":
-    case "forgetRun":
+    case "removeRun":
     case "progress":
-    case "weigh":
+    case "setWeight":
     case "pin":
     case "start":
-    case "withdraw":
-    case "forget":
-    case "stable":
-    case "moved":
-    case "clear":
-    case "release":
-    case "free":
-    case "dropConfigs":
-    case "dropSecrets":
+    case "deregister":
+    case "removeTask":
+    case "markStable":
+    case "saveMoves":
+    case "removeServiceRecords":
+    case "quarantineAddresses":
+    case "freeAddresses":
+    case "removeConfigs":
+    case "removeSecrets":
       return undefined;
     default:
       return assertNever(step);

@@ -121,7 +121,7 @@ function resolveForcedMove(
 ): void {
   const { view } = builder;
   const mayWait = drainUntilMs(view, original) !== undefined || original.isOnLeavingNode;
-  const { nodeId, waiting: waitReason } = replacement.record;
+  const { nodeId, waitReason } = replacement.record;
   const isWaiting = nodeId === undefined && waitReason !== undefined && !builder.isPlacedNow(replacement);
   const isUnplaceable = isWaiting && !view.isAnyNodeSilent();
   const reason = reasonToMove(view, original) ?? "its replacement is healthy";

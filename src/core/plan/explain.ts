@@ -23,7 +23,7 @@ export type ServiceExplanation = {
 export function explainService(world: World, nowMs: number, service: Service): ServiceExplanation {
   const { state } = world;
   const tasks = [...state.task.values()].filter((task) => task.serviceId === service.id && task.desired === "running");
-  const waitingTasks = tasks.filter((task) => task.waiting !== undefined && task.withdrawal === undefined);
+  const waitingTasks = tasks.filter((task) => task.waitReason !== undefined && task.deregistration === undefined);
   const checkedTask = waitingTasks.filter((task) => task.nodeId === undefined).sort(bySlot)[0];
   const tasksByNode = Map.groupBy(tasks, (task) => task.nodeId);
   return {
@@ -41,7 +41,7 @@ function bySlot(a: Task, b: Task): number {
 }
 
 function groupByReason({ state }: World, waitingTasks: readonly Task[]): ServiceExplanation["waiting"] {
-  const byReason = Map.groupBy(waitingTasks.toSorted(bySlot), (task) => task.waiting ?? "");
+  const byReason = Map.groupBy(waitingTasks.toSorted(bySlot), (task) => task.waitReason ?? "");
   return [...byReason]
     .map(([reason, tasks]) => ({ reason, tasks: tasks.map((task) => taskName(task, state)) }))
     .sort((a, b) => b.tasks.length - a.tasks.length || (a.reason < b.reason ? -1 : 1));

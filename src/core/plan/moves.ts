@@ -41,9 +41,9 @@ export class MoveBudget {
     return true;
   }
 
-  /** Whether a requested move may start now. An automatic move (`alone`) also waits until no other task is changing. */
-  allows({ alone }: Move): boolean {
-    return this.#remaining > 0 && !(alone === true && this.#hasMoveInProgress);
+  /** Whether a requested move may start now. An automatic move also waits until no other task is changing. */
+  allows({ isExclusive }: Move): boolean {
+    return this.#remaining > 0 && !(isExclusive === true && this.#hasMoveInProgress);
   }
 
   /** The reason why a task cannot move yet. */
@@ -110,7 +110,7 @@ function isCreatedForMove({ taskId, nodeId }: Move, task: Task): boolean {
 }
 
 /**
- * Drops requested moves that are done, have failed, or are obsolete because of an update or a lost node. The "moved"
+ * Drops requested moves that are done, have failed, or are obsolete because of an update or a lost node. The "saveMoves"
  * step saves the remaining moves. Returns true if any was dropped.
  */
 export function dropMoves(builder: PlanBuilder, { service, tasks }: ServiceSnapshot): boolean {
@@ -122,7 +122,7 @@ export function dropMoves(builder: PlanBuilder, { service, tasks }: ServiceSnaps
     return successor === undefined || (successor.isActive && !successor.isOnLostNode);
   });
   if (remainingMoves.length === moves.length) return false;
-  builder.steps.push({ kind: "moved", service, moves: remainingMoves, reason: "done or obsolete" });
+  builder.steps.push({ kind: "saveMoves", service, moves: remainingMoves, reason: "done or obsolete" });
   return true;
 }
 
@@ -152,15 +152,20 @@ export function dropStuckMoves(builder: PlanBuilder, world: World): void {
   };
   if (servicesWithMoves.some((service) => service.moves?.some((move) => canStart(service, move)))) return;
   for (const service of servicesWithMoves.sort((a, b) => (a.name < b.name ? -1 : 1)))
-    builder.steps.push({ kind: "moved", service, moves: [], reason: "their target nodes cannot take them any more" });
+    builder.steps.push({
+      kind: "saveMoves",
+      service,
+      moves: [],
+      reason: "their target nodes cannot take them any more",
+    });
 }
 
 /**
- * Whether the task is terminating on a node that is not lost, and so will free its resources there. `withdrawal` is set
- * once a stopping task has been removed from the routes.
+ * Whether the task is terminating on a node that is not lost, and so will free its resources there. `deregistration` is
+ * set once a stopping task has been removed from the routes.
  */
 function isFreeingResources(world: World, task: Task): boolean {
-  const shouldRun = task.desired === "running" && task.withdrawal === undefined;
+  const shouldRun = task.desired === "running" && task.deregistration === undefined;
   return !shouldRun && !hasReleasedResources(world.state, task) && !isOnLostNode(world, task);
 }
 
@@ -210,6 +215,6 @@ export function leavingTasks(state: State, nodeId: NodeId): LeavingTasks {
   );
   const nodeTasks = tasks.filter((task) => task.nodeId === nodeId && !hasReleasedResources(state, task));
   const isMoving = (task: Task): boolean =>
-    task.desired !== "running" || task.withdrawal !== undefined || replacedTaskIds.has(task.id);
+    task.desired !== "running" || task.deregistration !== undefined || replacedTaskIds.has(task.id);
   return { moving: nodeTasks.filter(isMoving), staying: nodeTasks.filter((task) => !isMoving(task)) };
 }

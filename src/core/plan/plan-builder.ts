@@ -139,25 +139,25 @@ export class PlanBuilder {
 
   /** Saves a task's wait reason if it has changed. An empty reason means that the task does not wait. */
   wait({ record }: EvaluatedTask, { reason, waitsFor }: Wait): void {
-    if ((record.waiting ?? "") === reason && record.waitsFor === waitsFor) return;
+    if ((record.waitReason ?? "") === reason && record.waitsFor === waitsFor) return;
     this.steps.push({ kind: "wait", taskId: record.id, reason, ...(waitsFor === undefined ? {} : { waitsFor }) });
   }
 
   /**
-   * Stops a task gracefully by removing it from the routes first (the "withdraw" step). That step is skipped if the
-   * task has no running container or its node is lost. An unplaced task is deleted (the "forget" step).
+   * Stops a task gracefully by removing it from the routes first (the "deregister" step). That step is skipped if the
+   * task has no running container or its node is lost. An unplaced task is deleted (the "removeTask" step).
    */
   stopGracefully(task: EvaluatedTask, reason: string): void {
     const { record, status, isOnLostNode } = task;
-    if (record.withdrawal !== undefined || !this.view.recordStop(record)) return;
+    if (record.deregistration !== undefined || !this.view.recordStop(record)) return;
     if (record.nodeId === undefined) {
-      this.steps.push({ kind: "forget", taskId: record.id, now: true });
+      this.steps.push({ kind: "removeTask", taskId: record.id, isImmediate: true });
     } else if (isOnLostNode || hasTerminated(status) || isOnlyPrepared(record)) {
       this.#stop(task, reason);
     } else {
       // The current routes still contain the task; the next generation will not.
       const { nowMs, nextGeneration } = this.view;
-      this.steps.push({ kind: "withdraw", taskId: record.id, routesGeneration: nextGeneration, atMs: nowMs, reason });
+      this.steps.push({ kind: "deregister", taskId: record.id, routesGeneration: nextGeneration, atMs: nowMs, reason });
     }
   }
 
@@ -177,11 +177,11 @@ export class PlanBuilder {
       !this.view.isStopping(other.record);
     const hasDrainTime = versionOf(record.specVersion)?.spec.reach?.drainMs !== undefined;
     if (isNotRunning || hasDrainTime || tasks.some(isServing)) return this.stopGracefully(task, reason);
-    if (record.withdrawal === undefined && this.view.recordStop(record)) this.#stop(task, reason, true);
+    if (record.deregistration === undefined && this.view.recordStop(record)) this.#stop(task, reason, true);
   }
 
   #stop({ record, template }: EvaluatedTask, reason: string, isLastServing = false): void {
-    const stopGenerationField = template?.onLeaseLost === "stop" ? { endsFrom: this.view.nextGeneration } : {};
+    const stopGenerationField = template?.onLeaseLost === "stop" ? { stopGeneration: this.view.nextGeneration } : {};
     const lastServingField = isLastServing ? { isLastServing: true as const } : {};
     this.steps.push({
       kind: "stop",
@@ -198,10 +198,10 @@ export class PlanBuilder {
    * after the timeout.
    */
   finishDeregistration(task: EvaluatedTask): void {
-    const { withdrawal, desired, desiredReason } = task.record;
-    if (withdrawal === undefined || desired !== "running") return;
-    const laggingNodes = task.isOnLostNode ? [] : this.view.nodesBehind(withdrawal.routesGeneration);
-    if (laggingNodes.length > 0 && !this.view.isDue(withdrawal.startedAtMs + DEREGISTRATION_TIMEOUT_MS)) return;
+    const { deregistration, desired, desiredReason } = task.record;
+    if (deregistration === undefined || desired !== "running") return;
+    const laggingNodes = task.isOnLostNode ? [] : this.view.nodesBehind(deregistration.routesGeneration);
+    if (laggingNodes.length > 0 && !this.view.isDue(deregistration.startedAtMs + DEREGISTRATION_TIMEOUT_MS)) return;
     const timeoutNote =
       laggingNodes.length === 0
         ? ""

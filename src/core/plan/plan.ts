@@ -233,14 +233,10 @@ function stopSurplusTasks(
 }
 
 /**
- * Returns how many ended tasks to keep for a serverless function that is scaled down while idle (`asleep` is its
- * reduced number of replicas). Those tasks keep their logs readable, and keep the function's code bundle on their nodes
- * for the next request.
+ * Returns how many ended tasks to keep for a serverless function that is scaled down while idle. Those tasks keep their
+ * logs readable, and keep the function's code bundle on their nodes for the next request.
  */
-function historyLimitWhileAsleep({
-  service: { asleep: idleReplicas, mode, version },
-  versionOf,
-}: ServiceSnapshot): number {
+function historyLimitWhileAsleep({ service: { idleReplicas, mode, version }, versionOf }: ServiceSnapshot): number {
   if (idleReplicas === undefined || mode.kind !== "replicated") return 0;
   const container = versionOf(version)?.spec.template.container;
   return container !== undefined && isFunction(container) ? mode.replicas - idleReplicas : 0;
@@ -248,7 +244,7 @@ function historyLimitWhileAsleep({
 
 function surplusReason(view: ClusterView, service: Service, { record }: EvaluatedTask): string {
   if (service.stopped === true) return "its service was stopped";
-  if (service.asleep !== undefined) return "its service is idle: it had no connections";
+  if (service.idleReplicas !== undefined) return "its service is idle: it had no connections";
   if (service.mode.kind === "replicated") return `scaled to ${service.mode.replicas}`;
   const node = view.node(record.nodeId);
   if (node === undefined) return "its node was removed";

@@ -31,11 +31,15 @@ export function pruneHistory(
 }
 
 /**
- * Removes an ended task with a "forget" step. If the task has a container, its agent removes that first; `now` skips
- * the agent.
+ * Removes an ended task with a "removeTask" step. If the task has a container, its agent removes that first;
+ * `isImmediate` skips the agent.
  */
 export function pruneTask(builder: PlanBuilder, { record, isOnDeadNode }: EvaluatedTask): void {
-  builder.steps.push({ kind: "forget", taskId: record.id, now: record.nodeId === undefined || isOnDeadNode });
+  builder.steps.push({
+    kind: "removeTask",
+    taskId: record.id,
+    isImmediate: record.nodeId === undefined || isOnDeadNode,
+  });
 }
 
 /** Removes ended tasks that no agent will ever report as removed, because their node was removed or is dead. */
@@ -44,7 +48,7 @@ export function pruneOrphans(builder: PlanBuilder, tasks: readonly EvaluatedTask
     if (record.desired === "running" || record.nodeId === undefined) continue;
     const isRemoved = builder.view.node(record.nodeId) === undefined;
     if (isRemoved || (record.desired === "remove" && isOnDeadNode))
-      builder.steps.push({ kind: "forget", taskId: record.id, now: true });
+      builder.steps.push({ kind: "removeTask", taskId: record.id, isImmediate: true });
   }
 }
 
@@ -67,7 +71,7 @@ export function planRemovedService(
     .map((version) => version.id);
   const runs = [...state.run.values()].filter((run) => run.serviceId === serviceId).map((run) => run.id);
   if (versions.length > 0 || state.rollout.has(serviceId) || state.job.has(serviceId) || runs.length > 0)
-    builder.steps.push({ kind: "clear", serviceId, versions, runs });
+    builder.steps.push({ kind: "removeServiceRecords", serviceId, versions, runs });
 }
 
 /** Deletes config contents that no stored version mounts and no volume uses as its initial files. */
@@ -76,7 +80,7 @@ export function pruneConfigs(builder: PlanBuilder, state: State): void {
   const mountedIds = mountedConfigs([...state.serviceVersion.values()].map((version) => version.spec.template));
   const initialVolumeFiles = new Set([...state.volume.values()].flatMap((volume) => volume.folder?.parts ?? []));
   const ids = [...state.configFile.keys()].filter((id) => !mountedIds.has(id) && !initialVolumeFiles.has(id)).sort();
-  if (ids.length > 0) builder.steps.push({ kind: "dropConfigs", ids });
+  if (ids.length > 0) builder.steps.push({ kind: "removeConfigs", ids });
 }
 
 /** Deletes secret values that are neither the current value of a secret nor used by a stored service version. */
@@ -85,12 +89,12 @@ export function pruneSecrets(builder: PlanBuilder, state: State): void {
   const usedIds = secretValuesOf([...state.serviceVersion.values()].map(({ spec }) => spec.template.container));
   const currentIds = new Set([...state.secret.values()].map(({ value }) => value));
   const ids = [...state.secretValue.keys()].filter((id) => !usedIds.has(id) && !currentIds.has(id)).sort();
-  if (ids.length > 0) builder.steps.push({ kind: "dropSecrets", ids });
+  if (ids.length > 0) builder.steps.push({ kind: "removeSecrets", ids });
 }
 
 /**
- * Quarantines the addresses of ended tasks and records the first routes generation that omits them (the "release"
- * step). Makes addresses reusable once all nodes have applied that generation (the "free" step).
+ * Quarantines the addresses of ended tasks and records the first routes generation that omits them (the "quarantineAddresses"
+ * step). Makes addresses reusable once all nodes have applied that generation (the "freeAddresses" step).
  */
 export function releaseAddresses(builder: PlanBuilder, world: World): void {
   const { state, routesGeneration } = world;
@@ -99,15 +103,15 @@ export function releaseAddresses(builder: PlanBuilder, world: World): void {
   const generation = routesGeneration + 1;
   const releasedTasks: Task[] = [];
   for (const task of state.task.values())
-    if (task.address !== undefined && task.released !== true && hasReleasedResources(state, task))
+    if (task.address !== undefined && task.isAddressReleased !== true && hasReleasedResources(state, task))
       releasedTasks.push(task);
-  const quarantinedAddresses = [...state.freedAddress.values()];
+  const quarantinedAddresses = [...state.quarantinedAddress.values()];
   const pendingAddresses = quarantinedAddresses
     .filter((address) => address.generation === undefined)
     .map(({ id }) => id);
   if (releasedTasks.length + pendingAddresses.length > 0)
     builder.steps.push({
-      kind: "release",
+      kind: "quarantineAddresses",
       taskIds: releasedTasks.map(({ id }) => id).sort(),
       pendingAddresses: pendingAddresses.sort(),
       generation,
@@ -116,5 +120,5 @@ export function releaseAddresses(builder: PlanBuilder, world: World): void {
   const reusableAddresses = quarantinedAddresses
     .filter((address) => (address.generation ?? Infinity) <= appliedGeneration)
     .map(({ id }) => id);
-  if (reusableAddresses.length > 0) builder.steps.push({ kind: "free", addresses: reusableAddresses.sort() });
+  if (reusableAddresses.length > 0) builder.steps.push({ kind: "freeAddresses", addresses: reusableAddresses.sort() });
 }

@@ -85,7 +85,7 @@ export type Slot = {
 
 /**
  * Evaluates a task. `owner` is its service with the current version, or undefined if the service was removed. A
- * record's `withdrawal` is set once the task has been removed from the routes, which is the first phase of a stop.
+ * record's `deregistration` is set once the task has been removed from the routes, which is the first phase of a stop.
  */
 export function evaluateTask(
   world: World,
@@ -99,7 +99,7 @@ export function evaluateTask(
     record,
     status,
     template: templateOf(state, record),
-    isActive: record.desired === "running" && record.withdrawal === undefined,
+    isActive: record.desired === "running" && record.deregistration === undefined,
     isTerminating,
     hasEnded: record.desired === "shutdown" && !isTerminating,
     isCurrent: owner !== undefined && isCurrent(state, owner.service, owner.version, record),

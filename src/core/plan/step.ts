@@ -46,7 +46,7 @@ export type Step =
   | { readonly kind: "pin"; readonly volumeId: VolumeId; readonly nodeId: NodeId }
   /** First phase of a stop: removes the task from the routes. */
   | {
-      readonly kind: "withdraw";
+      readonly kind: "deregister";
       readonly taskId: TaskId;
       readonly routesGeneration: number;
       readonly atMs: number;
@@ -63,22 +63,19 @@ export type Step =
       readonly reason: string;
       readonly isLastServing?: true;
       /** Only for a task that must never run twice: the first generation of assignments without it. */
-      readonly endsFrom?: number;
+      readonly stopGeneration?: number;
     }
   /**
-   * Removes an ended task: its agent removes the container, then the record is deleted. With `now`, there is no agent
-   * to wait for and the record is deleted immediately.
+   * Removes an ended task: its agent removes the container, then the record is deleted. With `isImmediate`, there is no
+   * agent to wait for and the record is deleted immediately.
    */
-  | { readonly kind: "forget"; readonly taskId: TaskId; readonly now: boolean }
+  | { readonly kind: "removeTask"; readonly taskId: TaskId; readonly isImmediate: boolean }
   | { readonly kind: "rollout"; readonly rollout: Rollout; readonly atMs: number; readonly reason: string }
   /** Saves the number of slots that a rollout has finished. */
   | { readonly kind: "progress"; readonly rollout: Rollout }
   /** Sets the load-balancing weight of tasks, from 0 to 100. */
-  | { readonly kind: "weigh"; readonly taskIds: readonly TaskId[]; readonly weight: number }
-  /**
-   * Rolls a failed update back to an earlier version. The "stable" step below marks a version as having run without
-   * failures.
-   */
+  | { readonly kind: "setWeight"; readonly taskIds: readonly TaskId[]; readonly weight: number }
+  /** Rolls a failed update back to an earlier version. */
   | {
       readonly kind: "rollback";
       readonly service: Service;
@@ -86,37 +83,37 @@ export type Step =
       readonly atMs: number;
       readonly reason: string;
     }
-  | { readonly kind: "stable"; readonly service: Service; readonly version: number }
+  | { readonly kind: "markStable"; readonly service: Service; readonly version: number }
   /** Saves the moves of a rebalance that are still pending. */
-  | { readonly kind: "moved"; readonly service: Service; readonly moves: readonly Move[]; readonly reason: string }
+  | { readonly kind: "saveMoves"; readonly service: Service; readonly moves: readonly Move[]; readonly reason: string }
   /** Deletes the remaining records of a removed service. */
   | {
-      readonly kind: "clear";
+      readonly kind: "removeServiceRecords";
       readonly serviceId: string;
       readonly versions: readonly string[];
       readonly runs: readonly string[];
     }
   /** Saves the state of a job. */
   | { readonly kind: "job"; readonly job: JobState }
-  /** Saves a job run that starts or ends. The "forgetRun" step below deletes a run's record. */
+  /** Saves a job run that starts or ends. */
   | { readonly kind: "run"; readonly run: JobRun; readonly reason: string }
-  | { readonly kind: "forgetRun"; readonly run: JobRun }
+  | { readonly kind: "removeRun"; readonly run: JobRun }
   /**
    * Quarantines addresses that the routes omit from this generation on: those of the ended tasks in `taskIds`, and
    * those of deleted tasks in `pendingAddresses`.
    */
   | {
-      readonly kind: "release";
+      readonly kind: "quarantineAddresses";
       readonly taskIds: readonly TaskId[];
       readonly pendingAddresses: readonly string[];
       readonly generation: number;
     }
   /** Frees addresses that no node routes to any more, so that they can be reused. */
-  | { readonly kind: "free"; readonly addresses: readonly string[] }
+  | { readonly kind: "freeAddresses"; readonly addresses: readonly string[] }
   /** Deletes config contents that no stored version mounts. */
-  | { readonly kind: "dropConfigs"; readonly ids: readonly string[] }
+  | { readonly kind: "removeConfigs"; readonly ids: readonly string[] }
   /** Deletes old secret values that no stored version uses. */
-  | { readonly kind: "dropSecrets"; readonly ids: readonly string[] };
+  | { readonly kind: "removeSecrets"; readonly ids: readonly string[] };
 
 /** Converts a step to record changes. */
 export function stepToChanges(step: Step, state: State): readonly Change[] {
@@ -126,7 +123,7 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
     case "place":
     case "start":
     case "wait":
-    case "withdraw":
+    case "deregister":
     case "stop":
     case "resize":
       return editTask(state, step.taskId, taskEditOf(step));
@@ -134,26 +131,26 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
       const pin = state.volumePin.get(step.volumeId) ?? { id: step.volumeId, nodeIds: [] };
       return [{ op: "put", kind: "volumePin", record: { ...pin, nodeIds: [...pin.nodeIds, step.nodeId] } }];
     }
-    case "forget":
-      return removeTask(step.taskId, step.now, state);
+    case "removeTask":
+      return removeTask(step.taskId, step.isImmediate, state);
     case "rollout":
       return [{ op: "put", kind: "rollout", record: step.rollout }, ...versionOutcomes(step.rollout, step.atMs, state)];
     case "progress":
       return [{ op: "put", kind: "rollout", record: step.rollout }];
-    case "weigh":
+    case "setWeight":
       return step.taskIds.flatMap((id) => editTask(state, id, (task) => ({ ...task, weight: step.weight })));
     case "rollback":
       return [{ op: "put", kind: "service", record: rolledBackService(step) }];
-    case "stable": {
+    case "markStable": {
       const version = state.serviceVersion.get(versionKey(step.service.id, step.version));
       return version === undefined ? [] : [{ op: "put", kind: "serviceVersion", record: { ...version, stable: true } }];
     }
-    case "moved": {
+    case "saveMoves": {
       const { moves: _, index, ...service } = step.service;
       const moves = step.moves.length === 0 ? {} : { moves: step.moves };
       return [{ op: "put", kind: "service", record: { ...service, ...moves, index: index + 1 } }];
     }
-    case "clear":
+    case "removeServiceRecords":
       return [
         ...deleteAll("rollout", [step.serviceId]),
         ...deleteAll("serviceVersion", step.versions),
@@ -164,15 +161,15 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
       return [{ op: "put", kind: "job", record: step.job }];
     case "run":
       return [{ op: "put", kind: "run", record: step.run }];
-    case "forgetRun":
+    case "removeRun":
       return [{ op: "delete", kind: "run", id: step.run.id }];
-    case "release":
+    case "quarantineAddresses":
       return releaseAddresses(step, state);
-    case "free":
-      return deleteAll("freedAddress", step.addresses);
-    case "dropConfigs":
+    case "freeAddresses":
+      return deleteAll("quarantinedAddress", step.addresses);
+    case "removeConfigs":
       return deleteAll("configFile", step.ids);
-    case "dropSecrets":
+    case "removeSecrets":
       return deleteAll("secretValue", step.ids);
     default:
       return assertNever(step);
@@ -184,14 +181,12 @@ function createTaskChanges({ task, volumes = [] }: Extract<Step, { kind: "create
   return [...volumeChanges, { op: "put", kind: "task", record: task }];
 }
 
-type TaskEditStep = Extract<Step, { kind: "place" | "start" | "wait" | "withdraw" | "stop" | "resize" }>;
-type ReleaseStep = Extract<Step, { kind: "release" }>;
+type TaskEditStep = Extract<Step, { kind: "place" | "start" | "wait" | "deregister" | "stop" | "resize" }>;
+type ReleaseStep = Extract<Step, { kind: "quarantineAddresses" }>;
 
-/**
- * Returns the service record after a rollback. Requests to pause or promote the failed update (`asked`) are dropped.
- */
+/** Returns the service record after a rollback. Requests to pause or promote the failed update are dropped. */
 function rolledBackService({ service, toVersion, atMs, reason }: Extract<Step, { kind: "rollback" }>): Service {
-  const { asked: _rolloutRequests, ...rest } = service;
+  const { rolloutRequest: _rolloutRequests, ...rest } = service;
   return {
     ...rest,
     index: service.index + 1,
@@ -231,9 +226,9 @@ function taskEditOf(step: TaskEditStep): (task: Task) => Task {
       return (task) => ({ ...withoutWaitFields(task), ...(step.reason === "" ? {} : waitFields(step)) });
     case "resize":
       return (task) => ({ ...task, specVersion: step.version, resize: step.resize });
-    case "withdraw": {
+    case "deregister": {
       const withdrawal = { startedAtMs: step.atMs, routesGeneration: step.routesGeneration };
-      return (task) => ({ ...task, desiredReason: step.reason, withdrawal });
+      return (task) => ({ ...task, desiredReason: step.reason, deregistration: withdrawal });
     }
     case "stop":
       return (task) => ({
@@ -242,19 +237,21 @@ function taskEditOf(step: TaskEditStep): (task: Task) => Task {
         desiredReason: step.reason,
         endedAtMs: step.atMs,
         ...(step.isLastServing === undefined ? {} : { isLastServing: step.isLastServing }),
-        ...(step.endsFrom === undefined ? {} : { endsFrom: step.endsFrom }),
+        ...(step.stopGeneration === undefined ? {} : { stopGeneration: step.stopGeneration }),
       });
   }
 }
 
-function removeTask(taskId: TaskId, now: boolean, state: State): readonly Change[] {
-  return now ? deleteTaskRecords(state, taskId) : editTask(state, taskId, (task) => ({ ...task, desired: "remove" }));
+function removeTask(taskId: TaskId, isImmediate: boolean, state: State): readonly Change[] {
+  return isImmediate
+    ? deleteTaskRecords(state, taskId)
+    : editTask(state, taskId, (task) => ({ ...task, desired: "remove" }));
 }
 
 /** Deletes a task. Its address stays reserved until no node routes to it. */
 export function deleteTaskRecords(state: State, taskId: TaskId): readonly Change[] {
   const task = state.task.get(taskId);
-  const addressToQuarantine = task?.released === true ? undefined : task?.address;
+  const addressToQuarantine = task?.isAddressReleased === true ? undefined : task?.address;
   return [
     { op: "delete", kind: "task", id: taskId },
     { op: "delete", kind: "taskStatus", id: taskId },
@@ -264,13 +261,16 @@ export function deleteTaskRecords(state: State, taskId: TaskId): readonly Change
 
 function quarantineAddress(address: string, generation?: number): Change {
   const record = { id: address, ...(generation === undefined ? {} : { generation }) };
-  return { op: "put", kind: "freedAddress", record };
+  return { op: "put", kind: "quarantinedAddress", record };
 }
 
 function releaseTaskAddress(taskId: TaskId, generation: number, state: State): readonly Change[] {
   const address = state.task.get(taskId)?.address;
   if (address === undefined) return [];
-  return [...editTask(state, taskId, (task) => ({ ...task, released: true })), quarantineAddress(address, generation)];
+  return [
+    ...editTask(state, taskId, (task) => ({ ...task, isAddressReleased: true })),
+    quarantineAddress(address, generation),
+  ];
 }
 
 function releaseAddresses({ taskIds, pendingAddresses, generation }: ReleaseStep, state: State): readonly Change[] {

@@ -9,7 +9,7 @@ import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 export type CoordinatorFacts = {
   readonly coordinatorVersion: string;
   readonly isFailoverSuspended: boolean;
-  readonly pauseOf: (nodeId: string) => CoordinatorPause | undefined;
+  readonly coordinatorPauseOf: (nodeId: string) => CoordinatorPause | undefined;
 };
 
 const LOW_DISK_FRACTION = 0.05;
@@ -24,10 +24,10 @@ const PROBLEM_BY_CONDITION = {
 /** A node that is down gets only that problem, because its other reported data may be stale. */
 export function nodeProblems(
   node: NodeView,
-  { coordinatorVersion, isFailoverSuspended, pauseOf }: CoordinatorFacts,
+  { coordinatorVersion, isFailoverSuspended, coordinatorPauseOf }: CoordinatorFacts,
 ): readonly ClusterProblem[] {
   // A node that was confirmed dead has no vote.
-  const pause = node.presence === "confirmed dead" ? undefined : pauseOf(node.id);
+  const pause = node.presence === "confirmed dead" ? undefined : coordinatorPauseOf(node.id);
   const down = refusalProblem(node, pause) ?? pausedProblem(node, pause) ?? downProblem(node, isFailoverSuspended);
   return (
     down === undefined

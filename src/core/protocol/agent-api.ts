@@ -81,7 +81,7 @@ type Messages = {
   /** The agent's debug state. It is only for humans to read, so it has no fixed fields. */
   state: { request: object; json: object };
   peers: { request: { query: { readonly peer: string; readonly stream: Flag } }; json: PeerMeasurement };
-  ingressFigures: { request: object; json: NodeTrafficStats };
+  trafficStats: { request: object; json: NodeTrafficStats };
   usage: { request: object; json: UsageReading };
   hostCommand: { request: { bytes: ByteStream }; json: HostCommandResult };
   hostStream: { request: { query: Pick<ExecQuery, "argv"> }; frames: true };
@@ -133,7 +133,7 @@ export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   connect: { method: "POST", path: "/v1/tasks/{taskId}/connect", scope: "agent:exec" },
   state: { method: "GET", path: "/v1/state", scope: "agent:observe" },
   peers: { method: "GET", path: "/v1/peers", scope: "agent:observe" },
-  ingressFigures: { method: "GET", path: "/v1/ingress/figures", scope: "agent:observe" },
+  trafficStats: { method: "GET", path: "/v1/ingress/figures", scope: "agent:observe" },
   usage: { method: "GET", path: "/v1/usage", scope: "agent:observe" },
   hostCommand: { method: "POST", path: "/v1/host/command", scope: "agent:host" },
   hostStream: { method: "POST", path: "/v1/host/stream", scope: "agent:host" },

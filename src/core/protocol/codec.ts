@@ -4,6 +4,7 @@
 import { DavitError } from "../model/errors.ts";
 import type { Routes } from "../model/routes.ts";
 import { type Frame, MAX_FRAME_BYTES, type RoutesFrame } from "./frames.ts";
+import { frameFromWire, frameToWire } from "./wire-names.ts";
 
 type RoutesSection = Routes["sections"][string];
 
@@ -19,7 +20,7 @@ const encodedSections = new WeakMap<RoutesSection, Uint8Array>();
 /** Encodes one frame for the wire. */
 export function encodeFrame(frame: Frame): Uint8Array {
   if (frame.type === "routes") return encodeCached(encodedRoutes, frame, encodeRoutes);
-  return encoder.encode(`${JSON.stringify(frame)}\n`);
+  return encoder.encode(`${JSON.stringify(frameToWire(frame))}\n`);
 }
 
 /** Encodes a routes section for the wire, and caches the result. */
@@ -100,7 +101,7 @@ export class FrameDecoder {
     try {
       const value: unknown = JSON.parse(this.#decoder.decode(line));
       if (typeof value === "object" && value !== null && typeof (value as { type?: unknown }).type === "string")
-        return value as Frame;
+        return frameFromWire(value as { readonly type: string });
     } catch (cause) {
       throw new DavitError("invalid_input", "cannot read control stream: a line is not JSON", { cause });
     }

@@ -67,21 +67,25 @@ export type Challenge = {
   readonly nonce: string;
   readonly knownKeys?: readonly string[];
   /** Set if the agent can report its stored state (see StoredStateRequest). Older agents omit it. */
-  readonly tellsHeld?: true;
+  readonly canReportStoredState?: true;
 };
 
 /**
- * Requests the node's stored state (called "held" on the wire) without changing it. A coordinator that is being
- * restored from a backup sends this instead of `open`. `token` is a JWT with aud = node ID, scope agent:held and a
- * `challenge` claim. `offset` is the start of the next part.
+ * Requests the node's stored state without changing it. A coordinator that is being restored from a backup sends this
+ * instead of `open`. `token` is a JWT with aud = node ID, scope agent:held and a `challenge` claim. `offset` is the
+ * start of the next part.
  */
-export type StoredStateRequest = { readonly type: "askHeld"; readonly token: string; readonly offset: number };
+export type StoredStateRequest = {
+  readonly type: "storedStateRequest";
+  readonly token: string;
+  readonly offset: number;
+};
 /**
  * One part of the agent's stored-state report, which is JSON text. `length` is the number of characters in the whole
  * text.
  */
 export type StoredStatePart = {
-  readonly type: "held";
+  readonly type: "storedState";
   readonly offset: number;
   readonly length: number;
   readonly data: string;
@@ -109,12 +113,12 @@ export type Welcome = {
    * A JWT signed with the agent's own key: iss = node ID, aud = "coordinator", claim challenge = the nonce from `open`.
    */
   readonly token: string;
-  readonly held?: DocumentVersion;
-  /** The section hashes of the agent's stored assignments. `held` above is the version of those assignments. */
-  readonly heldHashes: Readonly<Record<string, string>>;
-  /** The version (`held`) and section hashes of the agent's stored routes. Absent if it has none. */
-  readonly routes?: { readonly held: DocumentVersion; readonly hashes: Readonly<Record<string, string>> };
-  readonly node: Omit<NodeStatus, "id" | "unseenSinceMs" | "lostAtMs"> & {
+  readonly assignmentsVersion?: DocumentVersion;
+  /** The section hashes of the agent's stored assignments. */
+  readonly assignmentHashes: Readonly<Record<string, string>>;
+  /** The version and section hashes of the agent's stored routes. Absent if it has none. */
+  readonly routes?: { readonly version: DocumentVersion; readonly hashes: Readonly<Record<string, string>> };
+  readonly node: Omit<NodeStatus, "id" | "lastSeenAtMs" | "lostAtMs"> & {
     /** Conditions that the agent has not checked since it started. The coordinator keeps their stored values. */
     readonly uncheckedConditions?: readonly ConditionName[];
   };
@@ -129,13 +133,13 @@ export type RefuseFrame = {
 };
 
 /**
- * A heartbeat. The agent records its boot-clock time when sending it. Only a LeaseRenewal (frame type "grant") with the
- * same `seq` renews the lease.
+ * A heartbeat. The agent records its boot-clock time when sending it. Only a LeaseRenewal with the same `seq` renews
+ * the lease.
  */
-export type Heartbeat = { readonly type: "beat"; readonly seq: number };
+export type Heartbeat = { readonly type: "heartbeat"; readonly seq: number };
 /** The coordinator's reply to a heartbeat. It renews the node's lease for `leaseMs`. */
 export type LeaseRenewal = {
-  readonly type: "grant";
+  readonly type: "leaseRenewal";
   readonly seq: number;
   readonly epoch: number;
   readonly nonce: string;
@@ -145,11 +149,11 @@ export type LeaseRenewal = {
    * The version of the newest assignments sent so far, if any. An agent renews task leases only if it has this version,
    * because only then can it be sure which tasks are still assigned to it.
    */
-  readonly work?: DocumentVersion;
+  readonly assignmentsVersion?: DocumentVersion;
 };
 
-/** An update of the node's assignments, which are called "work" on the wire. */
-export type AssignmentsFrame = { readonly type: "work"; readonly delta: AssignmentsDelta };
+/** An update of the node's assignments. */
+export type AssignmentsFrame = { readonly type: "assignments"; readonly delta: AssignmentsDelta };
 /**
  * One part of a routes update, at most ROUTES_PART_BYTES unless a single section is larger. With `more`, further parts
  * follow, one for each `moreRoutes` request, and the agent applies them together. The next update is sent once this one
@@ -169,42 +173,42 @@ export type AppliedFrame = {
   readonly routes?: { readonly received: DocumentVersion; readonly applied?: DocumentVersion };
 };
 /**
- * Requests a full resend, because a delta's base differs from the agent's stored version. `of` names the document to
- * resend. If it is absent, the assignments are resent.
+ * Requests a full resend, because a delta's base differs from the agent's stored version. `document` names the document
+ * to resend. If it is absent, the assignments are resent.
  */
-export type ResyncRequest = { readonly type: "resync"; readonly of?: "routes" };
+export type ResyncRequest = { readonly type: "resync"; readonly document?: "routes" };
 
 /** Reports the statuses of tasks to the coordinator. */
 export type TaskStatusFrame = {
-  readonly type: "observe";
+  readonly type: "taskStatus";
   readonly tasks: readonly TaskStatus[];
-  /** The IDs of the tasks that the agent has removed completely. */ readonly gone: readonly string[];
+  /** The IDs of the tasks that the agent has removed completely. */ readonly removedTaskIds: readonly string[];
 };
 export type NodeFactsFrame = { readonly type: "node"; readonly node: Welcome["node"] };
 /**
- * Reports traffic to services that can scale to zero (frame type "called", as in "the service was called"). `waiting`
- * lists the services for which connections are waiting on this node. It is sent immediately and then every second.
- * `active` lists the services that receive connections here, and is sent every few seconds.
+ * Reports traffic to services that can scale to zero. `waiting` lists the services for which connections are waiting on
+ * this node. It is sent immediately and then every second. `active` lists the services that receive connections here,
+ * and is sent every few seconds.
  */
 export type ActivityFrame = {
-  readonly type: "called";
+  readonly type: "activity";
   readonly waiting: readonly ServiceId[];
   readonly active: readonly ServiceId[];
 };
-/** Announces that the agent's host is shutting down. The agent then waits a limited time for `moving` frames. */
-export type LeavingFrame = { readonly type: "leaving" };
+/** Announces that the agent's host is shutting down. The agent then waits a limited time for `shutdownProgress` frames. */
+export type ShuttingDownFrame = { readonly type: "shuttingDown" };
 /**
- * The reply to `leaving`: the number of the node's tasks that are still moving to other nodes. The host shuts down when
- * it reaches 0.
+ * The reply to `shuttingDown`: the number of the node's tasks that are still moving to other nodes. The host shuts down
+ * when it reaches 0.
  */
-export type MovingFrame = { readonly type: "moving"; readonly tasks: number };
-export type NodeMetricsFrame = { readonly type: "measured"; readonly measured: NodeMetrics };
+export type ShutdownProgressFrame = { readonly type: "shutdownProgress"; readonly tasks: number };
+export type NodeMetricsFrame = { readonly type: "metrics"; readonly metrics: NodeMetrics };
 
 /**
  * Requests the part of a config that starts at `offset`. The agent sends this if its assignments mount a config that it
  * lacks.
  */
-export type ConfigRequest = { readonly type: "wantConfig"; readonly config: string; readonly offset: number };
+export type ConfigRequest = { readonly type: "configRequest"; readonly config: string; readonly offset: number };
 /**
  * The part of a config's Base64 text that starts at `offset`. `length` is the number of characters in the whole text.
  */
@@ -216,10 +220,10 @@ export type ConfigPart = {
   readonly data: string;
 };
 /** The node may not read this config, or the config no longer exists. */
-export type ConfigUnavailable = { readonly type: "noConfig"; readonly config: string };
+export type ConfigUnavailable = { readonly type: "configUnavailable"; readonly config: string };
 
 /** Requests the images that stored service versions name. The agent sends this when its disk is nearly full. */
-export type KeptImagesRequest = { readonly type: "wantKeptImages" };
+export type KeptImagesRequest = { readonly type: "keptImagesRequest" };
 export type KeptImagesFrame = { readonly type: "keptImages"; readonly images: readonly string[] };
 
 /** Announces a graceful close, for example because the coordinator is stopping. */
@@ -237,7 +241,7 @@ export type AgentFrame =
   | NodeFactsFrame
   | NodeMetricsFrame
   | ActivityFrame
-  | LeavingFrame
+  | ShuttingDownFrame
   | ConfigRequest
   | KeptImagesRequest
   | StoredStatePart;
@@ -251,6 +255,6 @@ export type CoordinatorFrame =
   | ConfigPart
   | ConfigUnavailable
   | KeptImagesFrame
-  | MovingFrame
+  | ShutdownProgressFrame
   | ByeFrame;
 export type Frame = AgentFrame | CoordinatorFrame;

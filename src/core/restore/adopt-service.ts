@@ -208,9 +208,9 @@ function mountedVolumes({ container }: TaskAssignment): readonly string[] {
 }
 
 /**
- * Creates one run for all running tasks of a job. In the job state, `made` identifies the last deployment that started
- * a run; it is set to the current one, so that no further run starts. `followed` holds the handled successes of the
- * jobs in the `after` list.
+ * Creates one run for all running tasks of a job. In the job state, `deploymentKey` identifies the last deployment that
+ * started a run; it is set to the current one, so that no further run starts. `triggeringRuns` holds the handled
+ * successes of the jobs in the `after` list.
  */
 function adoptRun(
   draft: AdoptionDraft,
@@ -224,14 +224,14 @@ function adoptRun(
   const existing = draft.state.job.get(id);
   const job: JobState = existing ?? {
     id,
-    runs: 0,
-    succeeded: 0,
+    lastRunNumber: 0,
+    lastSucceededRun: 0,
     requested: 0,
-    made: deploymentKey(service, version),
+    deploymentKey: deploymentKey(service, version),
     scheduleKey: "after",
-    followed: {},
+    triggeringRuns: {},
   };
-  const number = job.runs + 1;
+  const number = job.lastRunNumber + 1;
   const run: JobRun = {
     id: runKey(id, number),
     serviceId: id,
@@ -243,7 +243,10 @@ function adoptRun(
     ...(mode.kind === "global-job" ? { nodeIds: nodesOf(tasks) } : {}),
     message: "",
   };
-  draft.apply({ op: "put", kind: "job", record: { ...job, runs: number } }, { op: "put", kind: "run", record: run });
+  draft.apply(
+    { op: "put", kind: "job", record: { ...job, lastRunNumber: number } },
+    { op: "put", kind: "run", record: run },
+  );
   return run;
 }
 
@@ -271,20 +274,20 @@ function withNewestVersion(
       force: service.force,
       startedAtMs: nowMs,
       failedTaskIds: [],
-      // A half-finished update stays paused, as if a user had requested the pause (`byHand`, `asked`). A restore is no
-      // reason to replace the remaining tasks.
+      // A half-finished update stays paused, as if a user had requested the pause. A restore is no reason to replace
+      // the remaining tasks.
       ...(isMixed
-        ? { state: "paused", paused: { from: "updating", atMs: nowMs, byHand: true } }
+        ? { state: "paused", paused: { from: "updating", atMs: nowMs, isManual: true } }
         : { state: "completed", convergedAtMs: nowMs, completedAtMs: nowMs }),
       message: isMixed
         ? `${ADOPTION_REASON} in the middle of an update: deploy the service again to finish it`
         : ADOPTION_REASON,
     },
   });
-  const { asked: _, ...rest } = service;
+  const { rolloutRequest: _, ...rest } = service;
   return {
     ...rest,
-    ...(isMixed ? { asked: { paused: true, promotions: 0, resumes: 0 } } : {}),
+    ...(isMixed ? { rolloutRequest: { paused: true, promotions: 0, resumes: 0 } } : {}),
     version: newestVersion.version,
     ...(currentVersion === undefined ? {} : { previousVersion: currentVersion.version }),
     isRollback: false,
@@ -294,12 +297,12 @@ function withNewestVersion(
 }
 
 /**
- * Raises the replica count to cover all running tasks, and allocates a missing virtual address. `asleep` is the reduced
- * replica count of a service that is scaled down while idle; it is dropped if more tasks run. A service with running
- * tasks is not stopped.
+ * Raises the replica count to cover all running tasks, and allocates a missing virtual address. `idleReplicas` is the
+ * reduced replica count of a service that is scaled down while idle; it is dropped if more tasks run. A service with
+ * running tasks is not stopped.
  */
 function withReplicas(draft: AdoptionDraft, service: Service, allTasks: readonly FoundTask[]): Service {
-  const { mode, asleep: idleReplicas, stopped, ...rest } = service;
+  const { mode, idleReplicas, stopped, ...rest } = service;
   const highestSlot = Math.max(...allTasks.map(({ assignment }) => assignment.slot));
   const adoptedMode =
     mode.kind === "replicated" && mode.replicas < highestSlot ? { ...mode, replicas: highestSlot } : mode;
@@ -311,7 +314,7 @@ function withReplicas(draft: AdoptionDraft, service: Service, allTasks: readonly
   return {
     ...rest,
     mode: adoptedMode,
-    ...(isAsleep ? { asleep: idleReplicas } : {}),
+    ...(isAsleep ? { idleReplicas } : {}),
     ...(needsAddress ? { address: createAddressAllocator(draft.state)() } : {}),
   };
 }

@@ -59,7 +59,7 @@ function newVolume(draft: AdoptionDraft, service: Service, assignment: VolumeAss
     driverOpts,
     labels,
     external,
-    ...(declaredName === undefined ? {} : { replica: { of: declaredName, slot } }),
+    ...(declaredName === undefined ? {} : { replica: { templateName: declaredName, slot } }),
   };
   draft.apply({ op: "put", kind: "volume", record });
   return record;
@@ -67,7 +67,6 @@ function newVolume(draft: AdoptionDraft, service: Service, assignment: VolumeAss
 
 /**
  * Pins a volume to `nodesInUse`, the nodes whose tasks use it now. `isPerNode` means that each node has its own data.
- * In the pin, `madeOn` lists the nodes where the volume was created, and `old` lists the nodes with stale data.
  */
 function pinVolume(draft: AdoptionDraft, volume: Volume, nodesInUse: ReadonlySet<NodeId>, isPerNode: boolean): void {
   const existing = draft.state.volumePin.get(volume.id);
@@ -78,13 +77,13 @@ function pinVolume(draft: AdoptionDraft, volume: Volume, nodesInUse: ReadonlySet
     ...previousNodeIds.filter((id) => !staleNodeIds.includes(id)),
     ...[...nodesInUse].filter((id) => !previousNodeIds.includes(id)),
   ];
-  const createdOnNodeIds = [...new Set([...(existing?.madeOn ?? []), ...nodesInUse])].filter((id) =>
+  const createdOnNodeIds = [...new Set([...(existing?.createdOnNodeIds ?? []), ...nodesInUse])].filter((id) =>
     nodeIds.includes(id),
   );
-  const allStaleNodeIds = [...new Set([...(existing?.old ?? []), ...staleNodeIds])].filter(
+  const allStaleNodeIds = [...new Set([...(existing?.staleNodeIds ?? []), ...staleNodeIds])].filter(
     (id) => !nodeIds.includes(id),
   );
-  draft.apply(putPin({ ...existing, id: volume.id, nodeIds, madeOn: createdOnNodeIds, old: allStaleNodeIds }));
+  draft.apply(putPin({ ...existing, id: volume.id, nodeIds, createdOnNodeIds, staleNodeIds: allStaleNodeIds }));
 }
 
 /** Creates the networks of a service that are missing from the backup. */

@@ -80,13 +80,13 @@ function cancelRuns(draft: AdoptionDraft, backup: State, endedTasks: readonly Ta
 }
 
 /**
- * Cancels the pending deletions of volume data (`copies` lists the affected nodes). The deletions may have run since
- * the backup, and a node may now have new data under the same name.
+ * Cancels the pending deletions of volume data. The deletions may have run since the backup, and a node may now have
+ * new data under the same name.
  */
 function cancelDeletions(draft: AdoptionDraft, backup: State): void {
-  for (const { id: volume, copies } of backup.volumeDeletion.values()) {
+  for (const { id: volume, targets } of backup.volumeDeletion.values()) {
     draft.apply({ op: "delete", kind: "volumeDeletion", id: volume });
-    const nodes = copies.filter(({ wasUsed }) => wasUsed === true).map(({ nodeId }) => nodeName(backup, nodeId));
+    const nodes = targets.filter(({ wasUsed }) => wasUsed === true).map(({ nodeId }) => nodeName(backup, nodeId));
     if (nodes.length === 0) continue;
     draft.addNote(
       `the deletion of volume ${volume} on ${nodes.join(", ")} is cancelled, because newer data may be there now. If the data is still there and you do not need it, run docker volume rm ${volume} on the host`,

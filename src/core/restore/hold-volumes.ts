@@ -21,8 +21,8 @@ export function holdVolumes(backup: State, reports: NodeReports, adoption: Adopt
     { op: "put", kind: "cluster", record: { ...clusterOf(state), awaitedNodes, uncheckedHosts } },
   ];
   for (const id of state.volumeTransfer.keys()) changes.push({ op: "delete", kind: "volumeTransfer", id });
-  for (const { arrivedAtMs, stagedHistories: _histories, ...record } of state.volumeCopy.values())
-    if (arrivedAtMs !== undefined) changes.push({ op: "put", kind: "volumeCopy", record });
+  for (const { stagedAtMs, stagedHistories: _histories, ...record } of state.volumeReplica.values())
+    if (stagedAtMs !== undefined) changes.push({ op: "put", kind: "volumeReplica", record });
   // A restore of a volume may have completed long ago. Repeating it would replace newer data.
   const restores = [...state.volumeBackup.values()].filter(({ run }) => run?.kind === "restore");
   for (const { run: _run, ...record } of restores) changes.push({ op: "put", kind: "volumeBackup", record });

@@ -7,11 +7,11 @@ import type { Task } from "../model/records.ts";
 import type { EndpointState } from "../model/routes.ts";
 import type { State } from "../model/world.ts";
 
-/** Whether a node was removed, confirmed dead, or is lost (`unseenSinceMs` is set), according to committed records. */
+/** Whether a node was removed, confirmed dead, or is lost (`lastSeenAtMs` is set), according to committed records. */
 export function isNodeLost(state: State, nodeId: NodeId): boolean {
   const node = state.node.get(nodeId);
   if (node === undefined || node.confirmedDeadAtMs !== undefined) return true;
-  return state.nodeStatus.get(nodeId)?.unseenSinceMs !== undefined;
+  return state.nodeStatus.get(nodeId)?.lastSeenAtMs !== undefined;
 }
 
 /** Whether the routes must list the task: it has an address, its node was not removed, and its container may exist. */
@@ -38,13 +38,13 @@ export function endpointStatesOf(state: State, tasks: readonly Task[], isJob: bo
 }
 
 /**
- * Returns the state of one endpoint. Tasks of jobs are members of their networks but get no connections. `withdrawal`
- * is set once a planned stop has begun. `isLastServing` keeps a stopping task in use, because no other task can serve
- * requests.
+ * Returns the state of one endpoint. Tasks of jobs are members of their networks but get no connections.
+ * `deregistration` is set once a planned stop has begun. `isLastServing` keeps a stopping task in use, because no other
+ * task can serve requests.
  */
 function endpointStateOf(state: State, task: Task, isJob: boolean): EndpointState {
   const isStopping = task.desired !== "running" && task.isLastServing !== true;
-  if (isJob || isStopping || task.withdrawal !== undefined) return "out";
+  if (isJob || isStopping || task.deregistration !== undefined) return "out";
   if (task.nodeId === undefined || isNodeLost(state, task.nodeId)) return "waiting";
   return wasReady(state, task) ? "in" : "waiting";
 }

@@ -27,18 +27,21 @@ export function reportedLineages(copies: readonly DataCopy[]): readonly Lineage[
  * Checks a pin that the coordinator has kept without a gap. A pin without a lineage is new, or davit 0.2.0 wrote it. Its
  * data then supersedes whatever the histories say, because 0.2.0 does not update them.
  */
-export function confirmPin({ nodeIds: [nodeId], old = [], lineage }: VolumePin, copies: readonly DataCopy[]): Choice {
+export function confirmPin(
+  { nodeIds: [nodeId], staleNodeIds = [], lineage }: VolumePin,
+  copies: readonly DataCopy[],
+): Choice {
   const current = copies.find((copy) => copy.nodeId === nodeId);
   if (current === undefined) return UNCHANGED;
   if (lineage === undefined) return { kind: "use", nodeId: current.nodeId };
   const isKnown = ({ generation }: Lineage): boolean => includesGeneration(lineage, generation);
   const isUnknownToCurrent = (other: Lineage): boolean =>
     !isKnown(other) && !includesGeneration(current.history?.lineage, other.generation);
-  // The nodes in `old` have data that a user or a move gave up, unless their history proves that it is newer.
+  // The nodes in `staleNodeIds` have data that a user or a move gave up, unless their history proves that it is newer.
   const rivals = copies.filter((copy) =>
     reportedLineages([copy])
       .filter(isUnknownToCurrent)
-      .some((other) => !old.includes(copy.nodeId) || other.supersedes.includes(lineage.generation)),
+      .some((other) => !staleNodeIds.includes(copy.nodeId) || other.supersedes.includes(lineage.generation)),
   );
   const isRefused = current.history !== undefined && !mayUseData(current.history, lineage);
   if (isRefused || rivals.length > 0)
@@ -62,7 +65,7 @@ export function findNewest(pin: VolumePin, copies: readonly DataCopy[], busyNode
   for (const { nodeId, history } of copies) {
     const isBusy = busyNodeIds.includes(nodeId);
     // Data without a history that the pin does not list was delivered by davit 0.2.0 after the backup.
-    const isUnlisted = ![...pin.nodeIds, ...(pin.old ?? [])].includes(nodeId) && busyNodeIds.length === 0;
+    const isUnlisted = ![...pin.nodeIds, ...(pin.staleNodeIds ?? [])].includes(nodeId) && busyNodeIds.length === 0;
     const isPinnedByOldVersion = pin.lineage === undefined && pin.nodeIds.includes(nodeId);
     const isCandidate =
       history === undefined

@@ -36,11 +36,12 @@ export function inventoryKeys(state: State): ReadonlyMap<NodeId, string> {
   const add = (nodeIds: readonly (NodeId | undefined)[], ...values: readonly unknown[]): void => {
     for (const nodeId of nodeIds) if (nodeId !== undefined) parts.get(nodeId)?.push(JSON.stringify(values));
   };
-  for (const { id, nodeIds, madeOn = [], old = [], lineage } of state.volumePin.values())
-    add([...nodeIds, ...old], id, nodeIds, madeOn, lineage?.generation);
-  for (const { id, nodeId, atMs, arrivedAtMs } of state.volumeCopy.values()) add([nodeId], id, atMs, arrivedAtMs);
+  for (const { id, nodeIds, createdOnNodeIds = [], staleNodeIds = [], lineage } of state.volumePin.values())
+    add([...nodeIds, ...staleNodeIds], id, nodeIds, createdOnNodeIds, lineage?.generation);
+  for (const { id, nodeId, snapshotAtMs, stagedAtMs } of state.volumeReplica.values())
+    add([nodeId], id, snapshotAtMs, stagedAtMs);
   for (const { id, from, to } of state.volumeTransfer.values()) add([from, to], id);
-  for (const { id, copies } of state.volumeDeletion.values()) for (const { nodeId } of copies) add([nodeId], id);
+  for (const { id, targets } of state.volumeDeletion.values()) for (const { nodeId } of targets) add([nodeId], id);
   // A node rejects a task if its volume is gone or superseded.
   for (const { id, nodeId, volumes } of state.task.values())
     if (volumes.length > 0 && state.taskStatus.get(id)?.state === "rejected") add([nodeId], id);

@@ -29,7 +29,7 @@ function pendingRole(
   nodeId: NodeId,
 ): RoleAssignment | undefined {
   const stored = inventories.get(nodeId)?.get(volume.name);
-  const { lineage, nodeIds = [], old = [] } = state.volumePin.get(volume.id) ?? {};
+  const { lineage, nodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
   if (stored === undefined || stored.isMounted === true || lineage === undefined || !hasHistory(volume))
     return undefined;
   const isInFlux = volumeHold(state, volume) !== undefined || transferOf(state, volume.id) !== undefined;
@@ -37,12 +37,12 @@ function pendingRole(
   const { history } = stored;
   if (nodeIds.includes(nodeId))
     return history === undefined || isNewChoice(history, lineage) ? { role: "primary", lineage } : undefined;
-  if (!old.includes(nodeId)) return undefined;
+  if (!staleNodeIds.includes(nodeId)) return undefined;
   const [primaryNodeId] = nodeIds;
   const replica = volumeReplicaOf(state, volume.id);
   if (replica?.nodeId === nodeId && history?.role !== "primary") {
     const dataId = primaryNodeId && inventories.get(primaryNodeId)?.get(volume.name)?.history?.dataId;
-    const isComplete = replica.atMs !== undefined && replica.arrivedAtMs === undefined;
+    const isComplete = replica.snapshotAtMs !== undefined && replica.stagedAtMs === undefined;
     return history === undefined && dataId !== undefined && isComplete
       ? { role: "replica", lineage, dataId }
       : undefined;

@@ -35,7 +35,10 @@ export function recordUnknownVolumes(review: Review, nodes: readonly Node[]): re
     const [, of, slot] = PER_REPLICA_NAME.exec(name) ?? [];
     const template = of === undefined ? undefined : (volumesByName.get(of) ?? create(of, { perReplica: true }));
     created.push(
-      create(name, template?.perReplica === true ? { replica: { of: template.name, slot: Number(slot) } } : {}),
+      create(
+        name,
+        template?.perReplica === true ? { replica: { templateName: template.name, slot: Number(slot) } } : {},
+      ),
     );
   }
   return created;

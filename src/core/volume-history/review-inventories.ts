@@ -41,7 +41,7 @@ export function reviewInventories(
   putCluster({ ...cluster, ...(remainingHosts.length === 0 ? {} : { uncheckedHosts: remainingHosts }) });
   const unknownNodes = remainingHosts.filter(({ isUnknown }) => isUnknown === true).map(({ name }) => name);
   const review: Review = { state, inventories, changeSet, nowMs, newId, unknownNodes };
-  for (const replica of state.volumeCopy.values()) if (!isAfterRestore) reviewReplica(review, replica);
+  for (const replica of state.volumeReplica.values()) if (!isAfterRestore) reviewReplica(review, replica);
   for (const volume of state.volume.values()) if (hasHistory(volume)) reviewVolume(review, volume, isAfterRestore);
   const newlyChecked = answeredNodes.filter(
     (node) => isAfterRestore || uncheckedHosts.some((host) => isHost(node, host)),
@@ -69,12 +69,12 @@ export function lostReplicaVolumes(
 
 /** No container mounts a replica, so `docker volume prune --all` deletes it. It then counts as not made yet. */
 function reviewReplica({ state, inventories, changeSet }: Review, replica: VolumeReplica): void {
-  const { id, volumeIds, nodeId, atMs, arrivedAtMs } = replica;
-  if (atMs === undefined || arrivedAtMs !== undefined) return;
+  const { id, volumeIds, nodeId, snapshotAtMs, stagedAtMs } = replica;
+  if (snapshotAtMs === undefined || stagedAtMs !== undefined) return;
   const [name] = lostReplicaVolumes(state, replica, (volume) => isAbsent(inventories, nodeId, volume));
   if (name === undefined) return;
   const failure = `${nodeName(state, nodeId)} no longer has ${name}: it was deleted outside davit`;
-  changeSet.change({ op: "put", kind: "volumeCopy", record: { id, volumeIds, nodeId, failure } });
+  changeSet.change({ op: "put", kind: "volumeReplica", record: { id, volumeIds, nodeId, failure } });
   const subject = { kind: "volume", id, name: state.volume.get(id)?.name ?? name };
   changeSet.event({ type: "volume.copy_failed", subject, message: `the second copy is gone: ${failure}` });
 }

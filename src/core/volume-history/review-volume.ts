@@ -33,7 +33,7 @@ export function reviewVolume(review: Review, volume: Volume, isAfterRestore: boo
   const { state, inventories, changeSet } = review;
   const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
   // Data that waits for its deletion may be that of an earlier volume with this name.
-  const deletions = state.volumeDeletion.get(volume.name)?.copies ?? [];
+  const deletions = state.volumeDeletion.get(volume.name)?.targets ?? [];
   const copies = copiesOf(inventories, volume.name).filter(
     ({ nodeId }) => !deletions.some((deletion) => deletion.nodeId === nodeId),
   );
@@ -52,10 +52,16 @@ export function reviewVolume(review: Review, volume: Volume, isAfterRestore: boo
 
 /** Whether the scheduler has placed a new volume on a replica or on stale data that `volume rm --keep-data` left. */
 function isPlacedOnLeftover(
-  { nodeIds, lineage, madeOn, isRenewed, conflict }: VolumePin,
+  { nodeIds, lineage, createdOnNodeIds, hasReplacedData, conflict }: VolumePin,
   copies: readonly DataCopy[],
 ): boolean {
-  if (lineage !== undefined || madeOn !== undefined || isRenewed !== undefined || conflict !== undefined) return false;
+  if (
+    lineage !== undefined ||
+    createdOnNodeIds !== undefined ||
+    hasReplacedData !== undefined ||
+    conflict !== undefined
+  )
+    return false;
   return copies.some(
     ({ nodeId, history }) => nodeIds.includes(nodeId) && history !== undefined && history.role !== "primary",
   );
@@ -80,10 +86,10 @@ function afterRestore(review: Review, volume: Volume, pin: VolumePin, allCopies:
   );
   if (isAwaitingAnswer) return pin;
   // A node that has not answered may have newer data than the pin says. It is listed again when it answers.
-  const old = (pin.old ?? []).filter((nodeId) => inventories.has(nodeId) || !state.node.has(nodeId));
+  const old = (pin.staleNodeIds ?? []).filter((nodeId) => inventories.has(nodeId) || !state.node.has(nodeId));
   const choice: Choice =
     awaitsUnknownNode && newest.kind !== "missing" ? { kind: "missing", nodes: unknownNodes } : newest;
-  const next = applyChoice(review, volume, { ...pin, old }, copies, choice);
+  const next = applyChoice(review, volume, { ...pin, staleNodeIds: old }, copies, choice);
   if (choice.kind !== "use" && choice.kind !== "unchanged") return withReportedCopies(review, volume, next, copies);
   relocateReplica(review, volume, next, copies);
   return withReportedCopies(review, volume, withoutConflict(next), copies);
@@ -114,7 +120,7 @@ function applyChoice(
     stopTasksOnOtherNodes(state, changeSet, volume, nodeId, nowMs);
     const message = `volume ${volume.name} is used on ${nodeName(state, nodeId)}, which has its newest data`;
     changeSet.event({ type: "volume.located", subject, message });
-    return { ...next, madeOn: [nodeId] };
+    return { ...next, createdOnNodeIds: [nodeId] };
   }
   const nodes = choice.kind === "missing" ? choice.nodes : choice.nodeIds.map((id) => nodeName(state, id)).sort();
   if (pin.conflict?.kind !== choice.kind) {
@@ -142,19 +148,23 @@ function relocateReplica(
   const atMs = replica?.history?.usedAtMs;
   if (replica !== undefined && atMs !== undefined) {
     const { nodeId } = replica;
-    changeSet.change({ op: "put", kind: "volumeCopy", record: { id, volumeIds, nodeId, atMs, hasEmptyVolumes: true } });
+    changeSet.change({
+      op: "put",
+      kind: "volumeReplica",
+      record: { id, volumeIds, nodeId, snapshotAtMs: atMs, hasEmptyVolumes: true },
+    });
     return;
   }
   const recorded = copies.find(({ nodeId }) => nodeId === record.nodeId)?.history;
   const isUsedOtherwise = record.nodeId === primaryNodeId || (recorded !== undefined && recorded.role !== "replica");
-  if (isUsedOtherwise || !inventories.has(record.nodeId)) changeSet.change({ op: "delete", kind: "volumeCopy", id });
+  if (isUsedOtherwise || !inventories.has(record.nodeId)) changeSet.change({ op: "delete", kind: "volumeReplica", id });
 }
 
 /** Lists the reported copies that are not the current data as stale, and drops those that are gone. */
 function withReportedCopies(
   { state, inventories }: Review,
   { name }: Volume,
-  { isMissing: wasMissing, oldUsedAtMs: previousTimes = {}, ...pin }: VolumePin,
+  { isMissing: wasMissing, staleUsedAtMs: previousTimes = {}, ...pin }: VolumePin,
   copies: readonly DataCopy[],
 ): VolumePin {
   const others = copies.filter(({ nodeId }) => !pin.nodeIds.includes(nodeId));
@@ -163,7 +173,7 @@ function withReportedCopies(
       ? pin.conflict?.kind === "diverged"
       : pin.conflict !== undefined || includesGeneration(pin.lineage, history.lineage.generation),
   );
-  const listed = (pin.old ?? []).filter((nodeId) => !isAbsent(inventories, nodeId, name));
+  const listed = (pin.staleNodeIds ?? []).filter((nodeId) => !isAbsent(inventories, nodeId, name));
   const old = [...new Set([...listed, ...superseded.map(({ nodeId }) => nodeId)])];
   const replicaNodeId = volumeReplicaOf(state, pin.id)?.nodeId;
   const times = [...old, ...(pin.conflict === undefined ? [] : pin.nodeIds)].flatMap((nodeId) => {
@@ -171,13 +181,13 @@ function withReportedCopies(
     const usedAtMs = copy?.history?.usedAtMs ?? copy?.modifiedAtMs ?? previousTimes[nodeId];
     return usedAtMs === undefined || nodeId === replicaNodeId ? [] : [[nodeId, usedAtMs] as const];
   });
-  const [nodeId] = pin.madeOn ?? [];
+  const [nodeId] = pin.createdOnNodeIds ?? [];
   const isMissing =
     nodeId !== undefined && (inventories.has(nodeId) ? isAbsent(inventories, nodeId, name) : wasMissing === true);
   return {
     ...pin,
-    old,
-    ...(times.length === 0 ? {} : { oldUsedAtMs: Object.fromEntries(times) }),
+    staleNodeIds: old,
+    ...(times.length === 0 ? {} : { staleUsedAtMs: Object.fromEntries(times) }),
     ...(isMissing ? { isMissing } : {}),
   };
 }

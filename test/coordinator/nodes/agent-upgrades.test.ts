@@ -125,7 +125,7 @@ async function upgrade(host: NodeHost): Promise<void> {
     clusterKey: { publicKey: KEY, privateKey: "" },
     binaryFor: async () => ({ sha256: NEW, pack: async () => gzipSync("new") }),
     agentShell: () => ({ target: "n1", exec: (argv, options) => host.exec(argv, options) }),
-    coordinator: { connectionStatusOf: () => host.contact, messageOf: () => "" },
+    coordinator: { connectionStatusOf: () => host.contact, statusMessageOf: () => "" },
   });
   await upgrades.upgrade(node, {}, () => undefined, new AbortController().signal);
 }

@@ -75,7 +75,7 @@ test("cleanup of an unreachable removed host is retried with backoff for a month
   expect(tries.length - inFirstHour).toBeLessThanOrEqual(24 * 12);
   await clock.advance(CLEANUP_TIMEOUT_MS);
   expect(events).toEqual(["node.cleanup_given_up"]);
-  expect(state.removedNode.get(ID)?.cleanup?.givenUp).toBe("the host cannot be reached");
+  expect(state.removedNode.get(ID)?.cleanup?.abortReason).toBe("the host cannot be reached");
   const before = tries.length;
   await clock.advance(60 * MINUTE_MS);
   expect(tries.length).toBe(before);

@@ -136,6 +136,6 @@ describe("incremental planning", () => {
     model.run(60_000);
     model.state.service.delete("web");
     const { steps } = plan(model.world(), model.nowMs, idSourceFrom("new"), nextRunTime, { isUpToDate: () => true });
-    expect(steps.map(({ kind }) => kind)).toEqual(["withdraw"]);
+    expect(steps.map(({ kind }) => kind)).toEqual(["deregister"]);
   });
 });

@@ -3,7 +3,7 @@
 
 import { expect, test } from "vitest";
 import type { CommitQueue, CommitRequest } from "../../../src/coordinator/commit-queue.ts";
-import { LeavingNodes } from "../../../src/coordinator/sessions/leaving-nodes.ts";
+import { ShuttingDownNodes } from "../../../src/coordinator/sessions/shutting-down-nodes.ts";
 import type { State } from "../../../src/core/model/world.ts";
 import { silentLog } from "../../fakes/silent-log.ts";
 import { template } from "../../fakes/world-model.ts";
@@ -21,7 +21,11 @@ test("while a node shuts down, the coordinator reports to it how many of its tas
     commit: async (build: (state: State) => CommitRequest) =>
       void events.push(...(build(world.state).events ?? []).map(({ message }) => message)),
   } as unknown as CommitQueue;
-  const leaving = new LeavingNodes({ queue, log: silentLog, sendMovingCount: (_, tasks) => void told.push(tasks) });
+  const leaving = new ShuttingDownNodes({
+    queue,
+    log: silentLog,
+    sendMovingCount: (_, tasks) => void told.push(tasks),
+  });
   const pass = (): void => {
     for (const id of leaving.ids) world.leaving.add(id);
     world.planUntilIdle();

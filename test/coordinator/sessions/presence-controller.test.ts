@@ -33,7 +33,7 @@ describe("node presence", () => {
     const context = { ...controllerContext(clock), queue };
     const loop = new PresenceController(context, {
       probeThrough: async () => false,
-      isLeaving: () => false,
+      isShuttingDown: () => false,
       onChange,
     });
     loop.start();
@@ -79,7 +79,7 @@ describe("node presence", () => {
     const context = { ...controllerContext(clock), queue };
     const loop = new PresenceController(context, {
       probeThrough: async () => false,
-      isLeaving: () => false,
+      isShuttingDown: () => false,
       onChange: () => {},
     });
     loop.start();
@@ -97,7 +97,7 @@ describe("node presence", () => {
     slow.resolve();
     await first;
     await clock.advance(1);
-    expect(queue.state.nodeStatus.get(lost ?? "")?.unseenSinceMs).toBe(judgedMs);
+    expect(queue.state.nodeStatus.get(lost ?? "")?.lastSeenAtMs).toBe(judgedMs);
   });
 
   test("after the coordinator stalls, the time since a lost node's last heartbeat restarts from zero, because no heartbeat could be received during the stall", async () => {
@@ -110,7 +110,7 @@ describe("node presence", () => {
     const context = { ...controllerContext(clock), queue };
     const loop = new PresenceController(context, {
       probeThrough: async () => false,
-      isLeaving: () => false,
+      isShuttingDown: () => false,
       onChange: () => {},
     });
     const id = lost ?? asId("none");
@@ -120,13 +120,13 @@ describe("node presence", () => {
       await clock.advance(250);
     }
     loop.refreshIfStale();
-    expect(loop.silentMs(id)).toBeGreaterThan(5_000);
+    expect(loop.unresponsiveMs(id)).toBeGreaterThan(5_000);
     // Simulates a suspended process, in which no timer fires.
     loop.stop();
     await clock.advance(5_000);
     loop.refreshIfStale();
     expect(loop.presence.get(id)).toBe("silent");
-    expect(loop.silentMs(id)).toBe(0);
+    expect(loop.unresponsiveMs(id)).toBe(0);
   });
 
   test("when most nodes stop responding during a short pause of the coordinator, the coordinator suspends failover once it runs again", async () => {
@@ -139,7 +139,7 @@ describe("node presence", () => {
     const context = { ...controllerContext(clock), queue };
     const loop = new PresenceController(context, {
       probeThrough: async () => false,
-      isLeaving: () => false,
+      isShuttingDown: () => false,
       onChange: () => {},
     });
     loop.start();
@@ -174,7 +174,7 @@ describe("node presence", () => {
     const context = { ...controllerContext(clock), queue };
     const loop = new PresenceController(context, {
       probeThrough: async () => false,
-      isLeaving: () => false,
+      isShuttingDown: () => false,
       onChange: () => undefined,
     });
     loop.start();
@@ -186,7 +186,7 @@ describe("node presence", () => {
       }
     };
     await goOn(20);
-    const unseen = (): unknown => lost && queue.state.nodeStatus.get(lost)?.unseenSinceMs;
+    const unseen = (): unknown => lost && queue.state.nodeStatus.get(lost)?.lastSeenAtMs;
     expect([lost && loop.presence.get(lost), unseen()]).toEqual(["lost", undefined]);
     isFull = false;
     await goOn(2);

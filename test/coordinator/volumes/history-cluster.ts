@@ -59,7 +59,7 @@ export class HistoryCluster {
   async write(text: string): Promise<readonly string[]> {
     const { state } = this.shop.world;
     const task = [...state.task.values()].findLast(({ desired }) => desired === "running");
-    if (task?.nodeId === undefined) throw new Error(`the database waits: ${task?.waiting}`);
+    if (task?.nodeId === undefined) throw new Error(`the database waits: ${task?.waitReason}`);
     const disk = this.disk(task.nodeId);
     if (!disk.entries.has("data")) disk.put("data", []);
     await disk.store.admitTask(taskAssignment(state, task).volumes);

@@ -131,13 +131,16 @@ test("when a repository lock prevents marking a failed backup as incomplete, tha
   const { snapshot: lastGood } = await backUp();
   host.sh(`touch locked; rm forgot; echo 2 > ${DATA}/top`);
   await expect(backUp([{ error: { Err: 5 }, item: "_data/top" }])).rejects.toThrow("could not be marked");
-  const afterFailure = { ...place, failedBackups: { lastGood, span: { fromMs: 0, untilMs: Infinity }, unmarked: [] } };
+  const afterFailure = {
+    ...place,
+    failedBackups: { lastGood, span: { fromMs: 0, untilMs: Infinity }, untaggedSnapshotIds: [] },
+  };
   await restic.restore(afterFailure, "data", "latest");
   expect(host.sh("cat volumes/davit-incoming-v1/_data/top; : >errors")).toBe("1");
-  const { unmarked = [] } = await restic.backUp(afterFailure, OPTIONS);
-  expect([unmarked, hasForgotten()]).toEqual([["00000001"], false]);
+  const { untaggedSnapshotIds = [] } = await restic.backUp(afterFailure, OPTIONS);
+  expect([untaggedSnapshotIds, hasForgotten()]).toEqual([["00000001"], false]);
   host.sh("rm locked");
-  await restic.backUp({ ...place, failedBackups: { unmarked } }, OPTIONS);
+  await restic.backUp({ ...place, failedBackups: { untaggedSnapshotIds } }, OPTIONS);
   const marks = (await restic.snapshots(place)).map(({ isIncomplete }) => isIncomplete === true);
   expect([marks, hasForgotten()]).toEqual([[false, true, false, false], true]);
 });
@@ -145,7 +148,7 @@ test("when a repository lock prevents marking a failed backup as incomplete, tha
 test("a restic snapshot that is newer than the last recorded backup is restored, provided no backup failed when it was taken", async () => {
   const { snapshot: lastGood } = await backUp();
   await backUp();
-  const failedBackups = { lastGood, span: { fromMs: 0, untilMs: 1 }, unmarked: [] };
+  const failedBackups = { lastGood, span: { fromMs: 0, untilMs: 1 }, untaggedSnapshotIds: [] };
   expect(await restic.restore({ ...place, failedBackups }, "data", "latest")).toBe("00000001");
 });
 

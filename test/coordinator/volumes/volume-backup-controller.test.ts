@@ -89,7 +89,7 @@ class Scenario {
   async backUp(options: { readonly repository?: string; readonly force?: true } = {}): Promise<string> {
     this.shop.run(backUpVolume({ ref: "data", repository: "/mnt", worldOf: this.worldOf, ...options }));
     await this.run();
-    return this.record.failed?.backup?.message ?? "";
+    return this.record.lastFailures?.backup?.message ?? "";
   }
 
   /** Runs until no backup or restore is pending. Returns false if that does not happen. */
@@ -166,10 +166,10 @@ test("a volume restore receives the time span in which backups failed, even if d
   await story.run();
   const { volumeBackup } = shop.world.state;
   const [record = expect.fail("no record")] = volumeBackup.values();
-  volumeBackup.set(record.id, { ...record, failed: { backup: { atMs: 77, message: "unreadable" } } });
+  volumeBackup.set(record.id, { ...record, lastFailures: { backup: { atMs: 77, message: "unreadable" } } });
   shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: () => true }));
   await story.run();
-  const span = { fromMs: record.last?.atMs, untilMs: 77 };
+  const span = { fromMs: record.lastBackup?.atMs, untilMs: 77 };
   expect(story.restoredFrom?.failedBackups).toMatchObject({ lastGood: "a0", span });
 });
 

@@ -15,7 +15,7 @@ function startDeletions(answer: (node: string) => boolean | Error) {
   const clock = new FakeClock();
   const model = new WorldModel();
   const copies = ["n1", "n2"].map((name) => ({ nodeId: model.node(name), wasUsed: true }) as const);
-  model.state.volumeDeletion.set("data", { id: "data", copies, askedAtMs: 0 });
+  model.state.volumeDeletion.set("data", { id: "data", targets: copies, requestedAtMs: 0 });
   const tries: string[] = [];
   const context = controllerContext(clock, model);
   const deletions = new VolumeDeletionController(context, {

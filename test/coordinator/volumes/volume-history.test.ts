@@ -141,9 +141,9 @@ test("after an import, the second copy of the previous data is kept and listed",
   for (const node of ["n1", "n2"]) expect(cluster.disk(node).allWrites.toSorted()).toEqual(["a", "imported"]);
   // Hard links to the kept copy would let a task change it after a promotion.
   expect(cluster.syncs.filter((kind) => kind === "separate")).toHaveLength(1);
-  expect([...cluster.shop.world.state.volume.values()].filter(({ replacedIn }) => replacedIn === "data")).toHaveLength(
-    2,
-  );
+  expect(
+    [...cluster.shop.world.state.volume.values()].filter(({ originalName }) => originalName === "data"),
+  ).toHaveLength(2);
 });
 
 test("a volume that was deleted from its node is reported with its second copy, which can be promoted", async () => {
@@ -235,7 +235,7 @@ test("after `upgrade --back`, the data that davit 0.2.0 chose supersedes what th
   // This is what `volume forget --node n1` of 0.2.0 saves.
   const id = asId<"volume">(cluster.view().id);
   const { state } = cluster.shop.world;
-  state.volumePin.set(id, { id, nodeIds: [asId("n1")], old: [asId("n2")], isRenewed: true });
+  state.volumePin.set(id, { id, nodeIds: [asId("n1")], staleNodeIds: [asId("n2")], hasReplacedData: true });
   state.task.clear();
   cluster.disk("n1").writesOf("data")?.push("under 0.2.0");
   await cluster.wait();
@@ -289,7 +289,7 @@ test("data that waits for its deletion does not conflict with a new volume of th
   cluster.setReady("n1", false);
   await cluster.run(removeVolume("data", true));
   const { volumeDeletion } = cluster.shop.world.state;
-  volumeDeletion.set("data", { id: "data", askedAtMs: 0, copies: [{ nodeId: asId("n1"), wasUsed: true }] });
+  volumeDeletion.set("data", { id: "data", requestedAtMs: 0, targets: [{ nodeId: asId("n1"), wasUsed: true }] });
   cluster.shop.deploy();
   await cluster.write("new");
   cluster.setReady("n1", true);

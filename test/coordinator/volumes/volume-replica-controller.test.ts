@@ -117,7 +117,7 @@ class Scenario {
   }
 
   get record(): VolumeReplica | undefined {
-    return [...this.shop.world.state.volumeCopy.values()][0];
+    return [...this.shop.world.state.volumeReplica.values()][0];
   }
 
   stop(): void {
@@ -135,7 +135,7 @@ test("a volume replica is completed despite failures and restarts, is consistent
       const { record, hosts, shop } = story;
       expect(record).toMatchObject({ nodeId: shop.other });
       expect(record?.failure).toBeUndefined();
-      expect(shop.world.nowMs - (record?.atMs ?? 0)).toBeLessThan(420_000);
+      expect(shop.world.nowMs - (record?.snapshotAtMs ?? 0)).toBeLessThan(420_000);
       expect([hosts.copy === hosts.version || isBusy, hosts.isPaused, shop.place]).toEqual([
         true,
         false,
@@ -150,11 +150,11 @@ test("a volume replica is completed despite failures and restarts, is consistent
 test("after three failures a replica sync is given up with an event, its partial data is deleted, and a new one starts later", async () => {
   const story = new Scenario(["fails", "fails", "fails"]);
   for (let turn = 0; turn < 6; turn++) await story.wait(10_000);
-  expect([story.hosts.staged, story.record?.atMs]).toEqual([undefined, undefined]);
+  expect([story.hosts.staged, story.record?.snapshotAtMs]).toEqual([undefined, undefined]);
   expect(story.context.events.at(-1)?.message).toContain("its partial data is deleted: no answer");
   await story.wait(300_000);
   await story.wait(10_000);
-  expect([story.record?.atMs, story.record?.failure]).toEqual([expect.any(Number), undefined]);
+  expect([story.record?.snapshotAtMs, story.record?.failure]).toEqual([expect.any(Number), undefined]);
   story.stop();
 });
 
@@ -168,14 +168,14 @@ test("a new replica goes to a node with space, also if that node had none at fir
   hosts.fullNodeIds = [shop.other, third];
   await waitMinutes(1);
   const lastTried = story.record?.nodeId ?? "";
-  expect([story.record?.failure, story.record?.atMs]).toEqual(["no space", undefined]);
+  expect([story.record?.failure, story.record?.snapshotAtMs]).toEqual(["no space", undefined]);
   hosts.fullNodeIds = [lastTried];
   await waitMinutes(6);
-  const { nodeId = "", atMs } = story.record ?? {};
-  expect([nodeId === lastTried, atMs]).toEqual([false, expect.any(Number)]);
+  const { nodeId = "", snapshotAtMs } = story.record ?? {};
+  expect([nodeId === lastTried, snapshotAtMs]).toEqual([false, expect.any(Number)]);
   hosts.fullNodeIds = [nodeId];
   await waitMinutes(6);
-  expect(story.record).toMatchObject({ nodeId, failure: "no space", atMs: expect.any(Number) });
+  expect(story.record).toMatchObject({ nodeId, failure: "no space", snapshotAtMs: expect.any(Number) });
   story.stop();
 });
 
@@ -190,9 +190,9 @@ test("when a volume moves to the node that has its replica, the replica moves to
   await story.wait(10_000);
   shop.run(completeTransfer(transfer.id));
   expect(story.record).toMatchObject({ nodeId: shop.dataNode });
-  expect(story.record?.atMs).toBeUndefined();
+  expect(story.record?.snapshotAtMs).toBeUndefined();
   await story.wait(60_000);
-  expect([shop.place, story.record?.atMs]).toEqual([shop.other, expect.any(Number)]);
+  expect([shop.place, story.record?.snapshotAtMs]).toEqual([shop.other, expect.any(Number)]);
   story.stop();
 });
 
@@ -201,10 +201,10 @@ test("a volume replica created by davit 0.2.0 is synced immediately, because it 
   await story.wait(30_000);
   const { hasEmptyVolumes: _flag, ...released } = story.record ?? expect.fail("there is no replica");
   await story.wait(10_000);
-  expect(story.record?.doneAtMs).toBe(released.doneAtMs);
-  story.shop.world.state.volumeCopy.set(released.id, released);
+  expect(story.record?.syncEndedAtMs).toBe(released.syncEndedAtMs);
+  story.shop.world.state.volumeReplica.set(released.id, released);
   await story.wait(10_000);
-  expect(story.record?.doneAtMs).toBeGreaterThan(released.doneAtMs ?? Infinity);
+  expect(story.record?.syncEndedAtMs).toBeGreaterThan(released.syncEndedAtMs ?? Infinity);
   story.stop();
 });
 
@@ -219,7 +219,7 @@ test("creating, promoting and removing a volume replica are each retried after t
     for (let turn = 0; turn < 2; turn++) await story.wait(70_000);
   }
   await withFullDisk(40_000, () => story.record === undefined);
-  expect(story.record?.atMs).toBeTypeOf("number");
+  expect(story.record?.snapshotAtMs).toBeTypeOf("number");
   const { volume } = shop.world.state;
   const volumes = [...volume.values()];
   for (const { copy: _copy, ...withoutCopy } of volumes) volume.set(withoutCopy.id, withoutCopy);
@@ -244,12 +244,15 @@ describe("loss of the node with a volume's data", () => {
     expect(() => shop.run(promote)).toThrow(`${shop.dataNode} answers, and has newer data`);
     shop.world.lose(shop.dataNode);
     await story.wait(900_000);
-    expect([...shop.world.state.task.values()].map(({ waiting }) => waiting)).toContain(
+    expect([...shop.world.state.task.values()].map(({ waitReason }) => waitReason)).toContain(
       `volume data: its data is on ${shop.dataNode}, which is down`,
     );
     shop.run(promote);
     await story.wait(10_000);
-    expect([shop.place, shop.pin]).toMatchObject([shop.other, { nodeIds: [shop.other], old: [shop.dataNode] }]);
+    expect([shop.place, shop.pin]).toMatchObject([
+      shop.other,
+      { nodeIds: [shop.other], staleNodeIds: [shop.dataNode] },
+    ]);
     shop.world.reconnect(shop.dataNode);
     await story.wait(600_000);
     // There is no third node, and a replica never overwrites stale data that the user has not removed.

@@ -72,9 +72,12 @@ describe("record index", () => {
         run(state, deployStack(stackOf("shop", [serviceOf("shop", "web", { replicas: 0 })])));
         let [index, replicas] = [1, 0];
         for (const count of counts) {
-          const { guards, result } = run(state, scaleService({ ref: "shop_web", replicas: count, ifMatch: index }));
+          const { preconditions, result } = run(
+            state,
+            scaleService({ ref: "shop_web", replicas: count, ifMatch: index }),
+          );
           const isChange = count !== replicas;
-          expect(guards.map((guard) => guard.index)).toEqual(isChange ? [index] : []);
+          expect(preconditions.map((guard) => guard.index)).toEqual(isChange ? [index] : []);
           index += isChange ? 1 : 0;
           replicas = count;
           expect(result.index).toBe(index);

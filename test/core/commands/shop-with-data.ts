@@ -83,8 +83,8 @@ export class Shop {
   /** The node of the database's newest task, or the reason why that task waits. */
   get place(): string | undefined {
     const task = [...this.world.state.task.values()].findLast(
-      ({ desired, withdrawal }) => desired === "running" && withdrawal === undefined,
+      ({ desired, deregistration }) => desired === "running" && deregistration === undefined,
     );
-    return task?.nodeId ?? task?.waiting;
+    return task?.nodeId ?? task?.waitReason;
   }
 }

@@ -47,7 +47,7 @@ class Cluster {
   /** Records that a volume has a backup encrypted with this password. */
   backedUp(name: string, password: string): void {
     const { id } = this.volume(name);
-    this.state.volumeBackup.set(id, { id, used: { repository: "n1:/srv", password } });
+    this.state.volumeBackup.set(id, { id, usedSettings: { repository: "n1:/srv", password } });
   }
 }
 

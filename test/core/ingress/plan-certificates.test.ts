@@ -93,9 +93,9 @@ describe("certificate plan", () => {
     applyChanges(state, challengeStarted(state, need, { token: "t", answer: "t.x" }).changes);
     applyChanges(state, certificateFailed(state, need, "no", NOW).changes);
     const record = state.certificate.get("shop.example.com");
-    expect(record).toMatchObject({ sealedPem: "v1.x", failures: 1, trouble: "no" });
+    expect(record).toMatchObject({ sealedPem: "v1.x", failures: 1, lastError: "no" });
     expect(record?.challenges).toBeUndefined();
-    state.certificate.set("shop.example.com", { ...(record as Certificate), isAsked: true });
+    state.certificate.set("shop.example.com", { ...(record as Certificate), isRenewalRequested: true });
     expect(planCertificates(state, NOW, half).toObtain).toEqual([need]);
   });
 

@@ -36,7 +36,7 @@ describe("IDs of generic resources", () => {
   test("each generic resource ID, such as a GPU's, is assigned to only one task, and a task waits if too few IDs are free", () => {
     startService({ gpu: ["a", "b", "c"] }, 2, 2);
     expect(idsOf(world.running("ml"))).toEqual(["a", "b"]);
-    expect(world.live("ml").find((task) => task.nodeId === undefined)?.waiting).toBe("1 node lacks 2 gpu");
+    expect(world.live("ml").find((task) => task.nodeId === undefined)?.waitReason).toBe("1 node lacks 2 gpu");
   });
 
   test("a task keeps its generic resource IDs until it has stopped, even during an update", () => {

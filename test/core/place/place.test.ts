@@ -129,7 +129,7 @@ describe("filters", () => {
       world.deploy("web", { kind: "replicated", replicas: 3 }, template());
       world.run(2_000);
       expect(world.running("web")).toEqual([]);
-      expect(world.live("web").map(({ waiting }) => waiting)).toEqual(
+      expect(world.live("web").map(({ waitReason }) => waitReason)).toEqual(
         Array(3).fill("more nodes may connect within 6 s, and otherwise the first node would get all tasks"),
       );
       expect(world.plan()).toEqual([]);
@@ -211,7 +211,7 @@ describe("host ports", () => {
     world.deploy("web", { kind: "replicated", replicas: 3 }, template({ ports: [port(8080, 8081)] }));
     world.run(3_000);
     expect(world.running("web").flatMap((task) => task.hostPorts.map((one) => one.published))).toEqual([8080, 8081]);
-    expect(world.live("web").find((task) => task.nodeId === undefined)?.waiting).toBe(
+    expect(world.live("web").find((task) => task.nodeId === undefined)?.waitReason).toBe(
       "1 node has all ports 8080–8081/tcp taken by another task of the service",
     );
     expect(world.plan()).toEqual([]);
@@ -306,7 +306,7 @@ describe("ranking", () => {
     world.deploy("web", { kind: "replicated", replicas: 5 }, placing({ maxPerNode: 1 }));
     world.run(3_000);
     expect(world.running("web").length).toBe(3);
-    expect(world.live("web").find((task) => task.nodeId === undefined)?.waiting).toBe(
+    expect(world.live("web").find((task) => task.nodeId === undefined)?.waitReason).toBe(
       "3 nodes have their maximum of 1 of the service",
     );
     expect(world.plan()).toEqual([]);

@@ -43,12 +43,12 @@ export function placesOf(world: WorldModel, service: string): readonly string[] 
 
 /** Returns the wait reasons of the service's tasks that have no node. */
 export function waitReasons(world: WorldModel, service: string): readonly string[] {
-  return world.live(service).flatMap((task) => (task.nodeId === undefined ? [task.waiting ?? ""] : []));
+  return world.live(service).flatMap((task) => (task.nodeId === undefined ? [task.waitReason ?? ""] : []));
 }
 
 /** Returns the node of a service's running task in a slot. */
 export function placeOf(world: WorldModel, service: string, slot: number): string {
-  const task = world.running(service).find((one) => one.slot === slot && one.withdrawal === undefined);
+  const task = world.running(service).find((one) => one.slot === slot && one.deregistration === undefined);
   return task?.nodeId === undefined ? "nowhere" : String(task.nodeId);
 }
 

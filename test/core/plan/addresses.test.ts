@@ -17,7 +17,7 @@ function twoNodeCluster(): {
   const [n1, n2] = [world.node("n1"), world.node("n2")];
   const acknowledge = (...nodes: readonly NodeId[]): void => {
     world.routesGeneration += 1;
-    for (const id of nodes) world.progress.set(id, { workApplied: 0, routesApplied: world.routesGeneration });
+    for (const id of nodes) world.progress.set(id, { assignmentsApplied: 0, routesApplied: world.routesGeneration });
   };
   acknowledge(n1, n2);
   return { world, acknowledge, n1, n2 };
@@ -59,17 +59,17 @@ describe("reuse of task addresses", () => {
     world.lose(n2);
     stopService(world, "web", acknowledge, n1);
     expect(world.tasks("web")).toEqual([]);
-    const freed = world.state.freedAddress.get("10.210.1.10");
+    const freed = world.state.quarantinedAddress.get("10.210.1.10");
     expect(freed?.generation).toBeGreaterThan(11);
     acknowledge(n1);
     world.planUntilIdle();
-    expect(world.state.freedAddress.has("10.210.1.10")).toBe(true);
+    expect(world.state.quarantinedAddress.has("10.210.1.10")).toBe(true);
     world.reconnect(n2);
     world.planUntilIdle();
-    expect(world.state.freedAddress.has("10.210.1.10")).toBe(true);
+    expect(world.state.quarantinedAddress.has("10.210.1.10")).toBe(true);
     acknowledge(n2);
     world.planUntilIdle();
-    expect(world.state.freedAddress.has("10.210.1.10")).toBe(false);
+    expect(world.state.quarantinedAddress.has("10.210.1.10")).toBe(false);
     expect(world.plan()).toEqual([]);
   });
 
@@ -81,7 +81,7 @@ describe("reuse of task addresses", () => {
     stopService(world, "web", acknowledge, n1);
     world.state.node.delete(n2);
     world.planUntilIdle();
-    expect(world.state.freedAddress.size).toBe(0);
+    expect(world.state.quarantinedAddress.size).toBe(0);
   });
 
   test("a stopped task's IP address stays reserved after the task's record is deleted", () => {
@@ -91,7 +91,7 @@ describe("reuse of task addresses", () => {
     world.state.node.delete(n1);
     world.planUntilIdle();
     expect(world.tasks("web").every((task) => task.nodeId !== n1)).toBe(true);
-    expect(world.state.freedAddress.get("10.210.1.10")?.generation).toBe(world.routesGeneration + 1);
+    expect(world.state.quarantinedAddress.get("10.210.1.10")?.generation).toBe(world.routesGeneration + 1);
   });
 
   test("when all task addresses are reserved, a new task waits as long as a connected node may still route to those addresses", () => {
@@ -104,7 +104,7 @@ describe("reuse of task addresses", () => {
     stopService(world, "many", acknowledge, n1);
     world.deploy("web", { kind: "replicated", replicas: 1 }, onN1("web"));
     world.planUntilIdle();
-    expect(world.tasks("web")[0]?.waiting).toContain("addresses stay reserved until all nodes have dropped them");
+    expect(world.tasks("web")[0]?.waitReason).toContain("addresses stay reserved until all nodes have dropped them");
     acknowledge(n1, n2);
     world.planUntilIdle();
     expect(world.tasks("web")[0]).toMatchObject({ nodeId: n1, address: expect.stringMatching(/^10\.210\.1\./) });

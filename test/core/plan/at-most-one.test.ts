@@ -37,7 +37,7 @@ function advance(ms: number): void {
     world.run(500);
     world.routesGeneration += 1;
     for (const id of world.state.node.keys())
-      world.progress.set(asId(id), { routesApplied: world.routesGeneration, workApplied: 0 });
+      world.progress.set(asId(id), { routesApplied: world.routesGeneration, assignmentsApplied: 0 });
   }
   world.planUntilIdle();
 }
@@ -61,7 +61,7 @@ describe("at-most-one tasks", () => {
     world.lose(asId(nodeOf(first)));
     advance(SAFE_REPLACEMENT_DELAY_MS - 7_000);
     expect(world.live("db").map(({ id }) => id)).toEqual([first.id]);
-    expect(world.live("db")[0]?.waiting).toBe(
+    expect(world.live("db")[0]?.waitReason).toBe(
       `${nodeOf(first)} is lost; the task is replaced 43 s after the node's last heartbeat`,
     );
     advance(8_000);
@@ -77,9 +77,12 @@ describe("at-most-one tasks", () => {
     world.nowMs += SAFE_REPLACEMENT_DELAY_MS;
     world.planUntilIdle();
     const [next] = world.live("db");
-    expect(world.state.task.get(first.id)).toMatchObject({ desired: "shutdown", endsFrom: world.routesGeneration + 1 });
+    expect(world.state.task.get(first.id)).toMatchObject({
+      desired: "shutdown",
+      stopGeneration: world.routesGeneration + 1,
+    });
     expect(next?.nodeId).toBeUndefined();
-    expect(next?.waiting).toContain("it may run there until its lease is over");
+    expect(next?.waitReason).toContain("it may run there until its lease is over");
     world.routesGeneration += 1;
     world.planUntilIdle();
     expect(nodeOf(world.live("db")[0])).not.toBe("");
@@ -106,7 +109,7 @@ describe("at-most-one tasks", () => {
     world.reconnect(asId(nodeOf(first)));
     advance(60_000);
     expect(world.live("db").map(({ id }) => id)).toEqual([first.id]);
-    expect(world.live("db")[0]?.waiting).toBeUndefined();
+    expect(world.live("db")[0]?.waitReason).toBeUndefined();
   });
 
   test("an at-most-one task is not replaced while failover is suspended, and its node's downtime before a coordinator restart does not count towards the replacement delay", () => {
@@ -174,7 +177,7 @@ describe("replace_after", () => {
     world.lose(asId(nodeOf(first)));
     advance(50_000);
     expect(world.live("db").map(({ id }) => id)).toEqual([first.id]);
-    expect(world.live("db")[0]?.waiting).toBe(
+    expect(world.live("db")[0]?.waitReason).toBe(
       `${nodeOf(first)} is lost; the task is replaced 60 s after the node's last heartbeat`,
     );
     advance(6_000);

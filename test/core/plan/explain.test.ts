@@ -72,7 +72,7 @@ describe("service explain", () => {
     world.deploy("cache", replicated(1), placing({ with: "db" }));
     world.run(1_000);
     const { checkedTask, nodes: list } = explained(world, "cache");
-    expect(checkedTask?.waiting).toBe("n1, where db.1 is, is paused");
+    expect(checkedTask?.waitReason).toBe("n1, where db.1 is, is paused");
     expect(list.map(({ node, reason }) => [node.name, reason])).toEqual([
       ["n1", "is paused"],
       ["n2", "is not n1, where db.1 is"],

@@ -68,7 +68,7 @@ export class Invariants {
         );
         return;
       }
-      case "withdraw":
+      case "deregister":
         this.#enoughStayHealthy(step);
         this.#checkPreparedParallelism(step);
         return;
@@ -88,7 +88,7 @@ export class Invariants {
       case "rollout":
         if (
           step.rollout.state === "paused" &&
-          step.rollout.paused?.byHand !== true &&
+          step.rollout.paused?.isManual !== true &&
           step.rollout.fromVersion !== step.rollout.toVersion
         )
           this.#failed.add(`${step.rollout.id}/${step.rollout.toVersion}/${step.rollout.force}`);
@@ -175,13 +175,13 @@ export class Invariants {
     const { state } = this.#model;
     return [...state.task.values()]
       .filter((task) => task.id !== except.id && task.nodeId === nodeId && task.desired === "running")
-      .filter((task) => task.withdrawal === undefined && state.service.has(task.serviceId) && counts(task))
+      .filter((task) => task.deregistration === undefined && state.service.has(task.serviceId) && counts(task))
       .flatMap((task) => state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec ?? []);
   }
 
   #slotsOf(service: Service): readonly (readonly Task[])[] {
     const tasks = [...this.#model.state.task.values()].filter((task) => task.serviceId === service.id);
-    const live = tasks.filter((task) => task.desired === "running" && task.withdrawal === undefined);
+    const live = tasks.filter((task) => task.desired === "running" && task.deregistration === undefined);
     // A global service does not wait for a node that is down.
     const world = this.#model.world();
     const nodeOf = (task: Task): NodeId | undefined => task.onlyNode ?? task.nodeId;
@@ -198,7 +198,7 @@ export class Invariants {
   }
 
   /** S8: enough tasks stay healthy when a rollout stops one. */
-  #enoughStayHealthy(step: Extract<Step, { kind: "withdraw" | "stop" }>): void {
+  #enoughStayHealthy(step: Extract<Step, { kind: "deregister" | "stop" }>): void {
     const task = this.#model.state.task.get(step.taskId);
     const service = task === undefined ? undefined : this.#model.state.service.get(task.serviceId);
     if (task === undefined || service === undefined || !step.reason.startsWith("updated")) return;
@@ -238,7 +238,7 @@ export class Invariants {
   }
 
   /** S9 for a prepared task: the slot's update begins when the old task is stopped. */
-  #checkPreparedParallelism(step: Extract<Step, { kind: "withdraw" | "stop" }>): void {
+  #checkPreparedParallelism(step: Extract<Step, { kind: "deregister" | "stop" }>): void {
     const { state } = this.#model;
     const task = state.task.get(step.taskId);
     const service = task === undefined ? undefined : state.service.get(task.serviceId);
@@ -271,7 +271,7 @@ export class Invariants {
     const nodeId = state.task.get(step.taskId)?.nodeId;
     const before = after.map((id) => state.task.get(id));
     const areStopping = before.every(
-      (task) => task?.nodeId === nodeId && (task?.desired !== "running" || task.withdrawal !== undefined),
+      (task) => task?.nodeId === nodeId && (task?.desired !== "running" || task.deregistration !== undefined),
     );
     assertThat(areStopping && before.length > 0, () => `it follows what goes on elsewhere: ${this.#describe(step)}`);
   }
@@ -305,10 +305,10 @@ export class Invariants {
     const others = [...state.task.values()].filter(
       ({ id, serviceId, weight }) => id !== task.id && serviceId === task.serviceId && weight > 0,
     );
-    const isAlone = !others.some((one) => one.withdrawal === undefined && isHealthy(world, one));
+    const isAlone = !others.some((one) => one.deregistration === undefined && isHealthy(world, one));
     if (step.isLastServing === true && isAlone) return;
-    assertThat(task.withdrawal !== undefined, () => `stopped while in the routes: ${this.#describe(step)}`);
-    const { startedAtMs = nowMs, routesGeneration = 0 } = task.withdrawal ?? {};
+    assertThat(task.deregistration !== undefined, () => `stopped while in the routes: ${this.#describe(step)}`);
+    const { startedAtMs = nowMs, routesGeneration = 0 } = task.deregistration ?? {};
     if (nowMs - startedAtMs >= DEREGISTRATION_TIMEOUT_MS) return;
     for (const { id } of state.node.values()) {
       if (isLost(world, id)) continue;

@@ -49,12 +49,12 @@ describe("draining", () => {
     expect(
       world
         .live("web")
-        .filter(({ waiting }) => waiting !== undefined)
-        .map(({ waiting }) => waiting),
+        .filter(({ waitReason }) => waitReason !== undefined)
+        .map(({ waitReason }) => waitReason),
     ).toEqual(Array(3).fill("n1 is draining; it moves later: 2 tasks of the service change at a time"));
     expect(observeHealth(world, "web", 20_000)).toEqual({ fewest: 5, most: 2 });
     expect(placesOf(world, "web")).toEqual(Array(5).fill("n2"));
-    expect(world.live("web").every(({ waiting }) => waiting === undefined)).toBe(true);
+    expect(world.live("web").every(({ waitReason }) => waitReason === undefined)).toBe(true);
     expectSteadyState(world);
   });
 
@@ -123,7 +123,7 @@ describe("draining", () => {
     expect(world.wakeAtMs).toBe(world.state.node.get("n1")?.drainUntilMs ?? 0);
     world.run(10_000);
     expect(placesOf(world, "store")).toEqual([]);
-    expect(world.live("store").map(({ waiting }) => waiting)).toEqual(
+    expect(world.live("store").map(({ waitReason }) => waitReason)).toEqual(
       Array(2).fill("1 node is draining; 1 node lacks label disk=ssd"),
     );
     expectSteadyState(world);
@@ -173,7 +173,7 @@ describe("draining", () => {
     world.run(80_000);
     expect(placesOf(world, "web").filter((name) => name === "n1").length).toBeGreaterThanOrEqual(3);
     expect(world.live("web")).toHaveLength(4);
-    expect(world.live("web").every(({ waiting }) => waiting === undefined)).toBe(true);
+    expect(world.live("web").every(({ waitReason }) => waitReason === undefined)).toBe(true);
     expectSteadyState(world);
   });
 });

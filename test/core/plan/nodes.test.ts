@@ -79,7 +79,7 @@ describe("planned task stops", () => {
   function withRoutes(): WorldModel {
     const world = running();
     world.routesGeneration = 7;
-    for (const id of [N1, N2, N3]) world.progress.set(id, { routesApplied: 7, workApplied: 0 });
+    for (const id of [N1, N2, N3]) world.progress.set(id, { routesApplied: 7, assignmentsApplied: 0 });
     world.scale("web", 2);
     world.planUntilIdle();
     return world;
@@ -87,11 +87,11 @@ describe("planned task stops", () => {
 
   test("on a scale-down, a task stops only after every node has stopped routing traffic to it", () => {
     const world = withRoutes();
-    expect(world.tasks("web").filter((task) => task.withdrawal !== undefined)).toHaveLength(1);
-    for (const id of [N1, N2]) world.progress.set(id, { routesApplied: 8, workApplied: 0 });
+    expect(world.tasks("web").filter((task) => task.deregistration !== undefined)).toHaveLength(1);
+    for (const id of [N1, N2]) world.progress.set(id, { routesApplied: 8, assignmentsApplied: 0 });
     world.planUntilIdle();
     expect(world.tasks("web").every((task) => task.desired === "running")).toBe(true);
-    world.progress.set(N3, { routesApplied: 8, workApplied: 0 });
+    world.progress.set(N3, { routesApplied: 8, assignmentsApplied: 0 });
     world.planUntilIdle();
     expect(world.tasks("web").filter((task) => task.desired !== "running")).toHaveLength(1);
     expect(world.plan()).toEqual([]);
@@ -100,7 +100,7 @@ describe("planned task stops", () => {
   test("on a scale-down, a task waits at most ten seconds for nodes to stop routing to it, and the scheduler sets a timer for that limit", () => {
     const world = withRoutes();
     expect(world.wakeAtMs).toBe(world.nowMs + 10_000);
-    for (const id of [N1, N2]) world.progress.set(id, { routesApplied: 8, workApplied: 0 });
+    for (const id of [N1, N2]) world.progress.set(id, { routesApplied: 8, assignmentsApplied: 0 });
     world.nowMs += 9_999;
     expect(world.plan()).toEqual([]);
     world.nowMs += 1;
@@ -160,7 +160,7 @@ describe("nodes", () => {
     world.availability(N1, "drain");
     world.run(5_000);
     expect(nodesOf(world)).toEqual([N2, N3]);
-    expect(world.live("web").find((task) => task.nodeId === undefined)?.waiting).toBe(
+    expect(world.live("web").find((task) => task.nodeId === undefined)?.waitReason).toBe(
       "2 nodes have port 80/tcp taken by another task of the service; 1 node is draining",
     );
     expect(world.plan()).toEqual([]);
@@ -175,7 +175,7 @@ describe("nodes", () => {
     world.availability(N1, "drain");
     world.run(5_000);
     expect(world.running("store")).toEqual([]);
-    expect(world.live("store")[0]?.waiting).toBe("volume data: its data is on n1, which is draining");
+    expect(world.live("store")[0]?.waitReason).toBe("volume data: its data is on n1, which is draining");
     world.availability(N1, "active");
     world.run(5_000);
     expect(world.running("store").map((task) => task.nodeId)).toEqual([N1]);

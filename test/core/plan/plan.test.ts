@@ -73,7 +73,7 @@ describe("replicated services", () => {
     const [task] = world.running("store");
     world.lose(world.node(task?.nodeId ?? ""));
     world.run(30_000);
-    expect(world.live("store").map((one) => one.waiting)).toEqual([
+    expect(world.live("store").map((one) => one.waitReason)).toEqual([
       `volume data: its data is on ${task?.nodeId}, which is down`,
     ]);
     expect(world.running("store")).toEqual([]);
@@ -95,7 +95,7 @@ describe("replicated services", () => {
       }),
     );
     world.run(1_000);
-    expect(world.live("web")[0]?.waiting).toBe("2 nodes lack label disk=ssd; 1 node is draining");
+    expect(world.live("web")[0]?.waitReason).toBe("2 nodes lack label disk=ssd; 1 node is draining");
     world.node("n9", { disk: "ssd" });
     world.run(3_000);
     expect(world.running("web").map((task) => task.nodeId)).toEqual(["n9"]);
@@ -106,7 +106,7 @@ describe("replicated services", () => {
     const ports = [{ target: 22, published: { from: 22, to: 22 }, protocol: "tcp", mode: "host" }] as const;
     world.deploy("web", { kind: "replicated", replicas: 1 }, template({ ports }));
     world.run(1_000);
-    expect(world.live("web")[0]?.waiting).toBe("3 nodes have port 22/tcp taken by something outside davit");
+    expect(world.live("web")[0]?.waitReason).toBe("3 nodes have port 22/tcp taken by something outside davit");
   });
 
   test("draining a node moves its tasks without dropping below the desired number of replicas", () => {

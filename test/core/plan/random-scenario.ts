@@ -304,7 +304,7 @@ export class RandomScenario {
       return;
     }
     this.invariants.clearFailures(name);
-    const { asked: _asked, ...rest } = known;
+    const { rolloutRequest: _asked, ...rest } = known;
     if (kind === "force") state.service.set(name, { ...rest, force: known.force + 1, isRollback: false });
     else if (known.previousVersion !== undefined) this.model.rollBack(name, known.previousVersion);
   }
@@ -339,7 +339,7 @@ export class RandomScenario {
     const { model } = this;
     for (const { id } of model.state.node.values())
       if (model.presence.get(id) === "ready")
-        model.progress.set(id, { routesApplied: model.routesGeneration, workApplied: 0 });
+        model.progress.set(id, { routesApplied: model.routesGeneration, assignmentsApplied: 0 });
   }
 
   /**

@@ -17,7 +17,7 @@ function assertConverged({ model }: RandomScenario): void {
   for (const task of model.state.task.values()) {
     const isReachable = task.nodeId !== undefined && model.presence.get(task.nodeId) === "ready";
     const runs = isReachable && model.state.taskStatus.get(task.id)?.state === "running";
-    const isWanted = task.desired === "running" && task.withdrawal === undefined;
+    const isWanted = task.desired === "running" && task.deregistration === undefined;
     assertThat(!runs || isWanted, () => `S7: ${task.id} runs and is not wanted`);
   }
   for (const one of model.state.service.values()) assertServiceConverged(model, one);
@@ -28,7 +28,7 @@ function assertServiceConverged(model: WorldModel, one: Service): void {
   const state = model.state.rollout.get(one.id)?.state ?? "none";
   const live = model.live(one.id);
   const slots = [...Map.groupBy(live, (task) => task.onlyNode ?? task.slot).values()];
-  const isWaiting = (task: Task): boolean => (task.waiting ?? "") !== "";
+  const isWaiting = (task: Task): boolean => (task.waitReason ?? "") !== "";
   const tell = (): string => `${one.name} (${state}): ${JSON.stringify(live)}\n${model.told.slice(-12).join("\n")}`;
   // A version that failed after the switch gets no further task, and old tasks that are only kept for a rollback are
   // not recreated. The user must decide.

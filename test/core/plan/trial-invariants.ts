@@ -24,7 +24,7 @@ export class TrialInvariants {
   }
 
   check(step: Step): void {
-    if (step.kind === "withdraw" || step.kind === "stop") this.#oldStays(step);
+    if (step.kind === "deregister" || step.kind === "stop") this.#oldStays(step);
     if (step.kind === "rollout") this.#isPromotedInTime(step, step.rollout);
   }
 
@@ -115,11 +115,11 @@ export class TrialInvariants {
   }
 
   /** S10, first half: no old task is stopped for the update before the promotion. */
-  #oldStays(step: Extract<Step, { kind: "withdraw" | "stop" }>): void {
+  #oldStays(step: Extract<Step, { kind: "deregister" | "stop" }>): void {
     const task = this.#model.state.task.get(step.taskId);
     const rollout = task === undefined ? undefined : this.#rolloutOf(task.serviceId);
     // The stop of a deregistered task was already decided, and checked, at its deregistration.
-    if (task === undefined || rollout === undefined || task.withdrawal !== undefined) return;
+    if (task === undefined || rollout === undefined || task.deregistration !== undefined) return;
     if (this.#isFresh(rollout, task)) return;
     const phase = rollout.paused?.from ?? rollout.state;
     if (phase !== "trial" && phase !== "switched") return;
@@ -136,7 +136,7 @@ export class TrialInvariants {
     const service = this.#model.state.service.get(next.id);
     if (service === undefined || before?.state !== "trial" || next.promotedAtMs === undefined) return;
     const strategy = this.#strategyOf(service);
-    const isAsked = (service.asked?.promotions ?? 0) > (before.answered?.promotions ?? 0);
+    const isAsked = (service.rolloutRequest?.promotions ?? 0) > (before.handledRequests?.promotions ?? 0);
     const fresh = this.#live(service.id).filter((task) => this.#isFresh(before, task));
     if (strategy === undefined || fresh.length === 0) return;
     this.#assert(this.#areHealthy(fresh), () => `promoted though not all are healthy: ${this.#describe(step)}`);

@@ -49,7 +49,7 @@ function reportsOf(state: State, silent: readonly string[] = []): ReadonlyMap<No
     nodes.map(({ id }) => {
       const own = tasks.filter(({ nodeId }) => nodeId === id);
       const statuses = own.flatMap((task) => state.taskStatus.get(task.id) ?? []);
-      const report = { chain: [], isDriven: false, statuses, routes, copies: [] };
+      const report = { chain: [], hasCoordinator: false, statuses, routes, stateBackups: [] };
       return [id, { ...report, tasks: own.map((task) => taskAssignment(state, task)) }];
     }),
   );
@@ -163,12 +163,17 @@ describe("a coordinator that starts from a backup", () => {
     const backup = copyState(now.state);
     const [task] = now.running("db");
     const [from, to] = task?.nodeId === "n1" ? ["n1", "n2"] : ["n2", "n1"];
-    now.state.volumePin.set("data", { id: asId("data"), nodeIds: [asId(to)], madeOn: [asId(to)], old: [asId(from)] });
+    now.state.volumePin.set("data", {
+      id: asId("data"),
+      nodeIds: [asId(to)],
+      createdOnNodeIds: [asId(to)],
+      staleNodeIds: [asId(from)],
+    });
     now.state.task.delete(task?.id ?? "");
     now.run(20_000);
     expect(now.running("db")[0]?.nodeId).toBe(to);
     const result = restored(now, backup);
-    expect(result.world.state.volumePin.get("data")).toMatchObject({ nodeIds: [to], old: [from] });
+    expect(result.world.state.volumePin.get("data")).toMatchObject({ nodeIds: [to], staleNodeIds: [from] });
     expectUntouched(now, result);
   });
 
@@ -261,7 +266,7 @@ test("a restored coordinator stops no running task, whatever random changes happ
 test("a restored coordinator cancels the deletions of volume data that were pending when the backup was taken, and reports this", () => {
   const now = clusterOf(2);
   const backup = copyState(now.state);
-  backup.volumeDeletion.set("data", { id: "data", askedAtMs: 0, copies: [{ nodeId: asId("n2"), wasUsed: true }] });
+  backup.volumeDeletion.set("data", { id: "data", requestedAtMs: 0, targets: [{ nodeId: asId("n2"), wasUsed: true }] });
   const { world, notes } = restored(now, backup);
   expect(world.state.volumeDeletion.size).toBe(0);
   expect(notes).toEqual([expect.stringContaining("the deletion of volume data on n2 is cancelled")]);

@@ -53,9 +53,9 @@ describe("endpoint state", () => {
     world.routesGeneration = 5;
     world.scale("web", 0);
     world.plan();
-    expect(world.tasks("web")[0]).toMatchObject({ desired: "running", withdrawal: { routesGeneration: 6 } });
+    expect(world.tasks("web")[0]).toMatchObject({ desired: "running", deregistration: { routesGeneration: 6 } });
     expect(standings(world)).toEqual(["1 out"]);
-    for (const id of world.presence.keys()) world.progress.set(id, { workApplied: 0, routesApplied: 6 });
+    for (const id of world.presence.keys()) world.progress.set(id, { assignmentsApplied: 0, routesApplied: 6 });
     world.planUntilIdle();
     expect(world.tasks("web")[0]).toMatchObject({ desired: "shutdown" });
     expect(standings(world)).toEqual(["1 out"]);
@@ -87,7 +87,10 @@ describe("endpoint state", () => {
     const world = running(2);
     const [first, second] = world.tasks("web");
     world.status(first?.id ?? asId(""), { state: "failed", attempt: 1 });
-    world.state.task.set(second?.id ?? "", { ...present(second), withdrawal: { startedAtMs: 0, routesGeneration: 1 } });
+    world.state.task.set(second?.id ?? "", {
+      ...present(second),
+      deregistration: { startedAtMs: 0, routesGeneration: 1 },
+    });
     for (const task of [first, second]) world.lose(task?.nodeId ?? asId(""));
     expect(standings(world)).toEqual(["1 waiting", "2 out"]);
   });

@@ -256,7 +256,7 @@ export function overdueJobs({ state, running }: Cluster): ReadonlyMap<string, st
     const spec = state.serviceVersion.get(versionKey(service.id, service.version))?.spec.job;
     const job = state.job.get(service.id);
     if (spec === undefined || service.job?.suspended === true) continue;
-    const key = `${service.id}/${job?.runs ?? 0}`;
+    const key = `${service.id}/${job?.lastRunNumber ?? 0}`;
     if (spec.schedule !== undefined) {
       const dueMs = job?.nextTickAtMs;
       if (dueMs === undefined || dueMs < nowMs - LATE_MS)
@@ -281,6 +281,6 @@ function isTriggeredByAfter(state: State, service: Service, spec: JobSpec, job: 
   const before = spec.after.flatMap((name) => [...state.service.values()].find((one) => one.name === name) ?? []);
   if (before.length === 0) return false;
   return before.every(({ id }) =>
-    runs.some((run) => run.serviceId === id && run.state === "succeeded" && run.number > (job.followed[id] ?? 0)),
+    runs.some((run) => run.serviceId === id && run.state === "succeeded" && run.number > (job.triggeringRuns[id] ?? 0)),
   );
 }

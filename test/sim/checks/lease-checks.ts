@@ -74,7 +74,7 @@ export class LeaseChecks extends BaseObserver {
   override coordinatorReceived(coordinating: RunningCoordinator, id: NodeId, frame: AgentFrame): void {
     const { coordinator, queue } = coordinating;
     const isLost = coordinator.worldOf(queue.state).presence.get(id) === "lost";
-    if (frame.type !== "beat" || (isLost && isMarkedLost(coordinating, id))) return;
+    if (frame.type !== "heartbeat" || (isLost && isMarkedLost(coordinating, id))) return;
     this.#watches.get(coordinating.nonce)?.heardMs.set(id, this.#cluster.simulation.nowMs);
   }
 
@@ -104,9 +104,9 @@ export class LeaseChecks extends BaseObserver {
   #renew(watch: LeaseTracking): void {
     const nowMs = this.#cluster.simulation.nowMs;
     for (const id of watch.presence?.keys() ?? []) {
-      const silentMs = nowMs - this.#fullLeaseMs(watch.coordinating, id);
-      if (silentMs > CLEARLY_SILENT_MS) watch.renewedMs.set(id, nowMs);
-      else if (silentMs > POSSIBLY_SILENT_MS) watch.perhapsRenewedMs.set(id, nowMs);
+      const unresponsiveMs = nowMs - this.#fullLeaseMs(watch.coordinating, id);
+      if (unresponsiveMs > CLEARLY_SILENT_MS) watch.renewedMs.set(id, nowMs);
+      else if (unresponsiveMs > POSSIBLY_SILENT_MS) watch.perhapsRenewedMs.set(id, nowMs);
     }
   }
 
@@ -131,9 +131,9 @@ export class LeaseChecks extends BaseObserver {
         if (before === undefined) this.#checkReplacement(coordinating, change.record, commit);
         else this.#checkLeaseExpiryStop(coordinating, before, change.record);
       }
-      if (change.kind === "nodeStatus" && change.record.unseenSinceMs !== undefined) {
-        if (state.nodeStatus.get(change.record.id)?.unseenSinceMs === undefined)
-          this.#checkDeclaredLost(coordinating, asId<"node">(change.record.id), change.record.unseenSinceMs);
+      if (change.kind === "nodeStatus" && change.record.lastSeenAtMs !== undefined) {
+        if (state.nodeStatus.get(change.record.id)?.lastSeenAtMs === undefined)
+          this.#checkDeclaredLost(coordinating, asId<"node">(change.record.id), change.record.lastSeenAtMs);
       }
     }
   }
@@ -167,9 +167,9 @@ export class LeaseChecks extends BaseObserver {
     const counted = [...judged].filter((id) => state.node.get(id)?.confirmedDeadAtMs === undefined);
     const { nowMs } = this.#cluster.simulation;
     const perhapsRenewedMs = this.#watches.get(coordinating.nonce)?.perhapsRenewedMs;
-    const silentMs = (id: NodeId): number =>
+    const unresponsiveMs = (id: NodeId): number =>
       nowMs - Math.max(this.#fullLeaseMs(coordinating, id), perhapsRenewedMs?.get(id) ?? 0);
-    const silent = counted.filter((id) => silentMs(id) > CLEARLY_SILENT_MS);
+    const silent = counted.filter((id) => unresponsiveMs(id) > CLEARLY_SILENT_MS);
     this.#findings.check(
       "S20",
       silent.length * 2 <= counted.length,
@@ -197,12 +197,12 @@ export class LeaseChecks extends BaseObserver {
     const service = state.service.get(task.serviceId);
     const version = state.serviceVersion.get(versionKey(task.serviceId, service?.version ?? 0));
     const afterMs = version?.spec.replaceAfterMs ?? 0;
-    const silentMs = this.#cluster.simulation.nowMs - this.#lastContactMs(coordinating, id);
+    const unresponsiveMs = this.#cluster.simulation.nowMs - this.#lastContactMs(coordinating, id);
     this.#findings.check(
       "S20",
-      silentMs >= afterMs * 0.996 - 2,
+      unresponsiveMs >= afterMs * 0.996 - 2,
       () =>
-        `a task is replaced after ${Math.round(silentMs)} ms, and its service waits ${afterMs}: ${task.desiredReason}`,
+        `a task is replaced after ${Math.round(unresponsiveMs)} ms, and its service waits ${afterMs}: ${task.desiredReason}`,
     );
   }
 
@@ -210,13 +210,13 @@ export class LeaseChecks extends BaseObserver {
     // A slow disk can delay the commit, so use the time of the decision.
     const { nowMs } = this.#cluster.simulation;
     const judgedMs = nowMs - Math.max(0, coordinating.clock.nowMs() - atWallMs);
-    const silentMs = judgedMs - this.#fullLeaseMs(coordinating, id);
-    if (silentMs < 0) return;
+    const unresponsiveMs = judgedMs - this.#fullLeaseMs(coordinating, id);
+    if (unresponsiveMs < 0) return;
     const name = this.#hostOf.get(id)?.name ?? id;
     this.#findings.check(
       "S20",
-      silentMs >= LEASE_MS - CLOCK_ERROR_MS,
-      () => `${name} is declared lost ${Math.round(silentMs)} ms after it had a full lease`,
+      unresponsiveMs >= LEASE_MS - CLOCK_ERROR_MS,
+      () => `${name} is declared lost ${Math.round(unresponsiveMs)} ms after it had a full lease`,
     );
   }
 }
@@ -232,6 +232,6 @@ function taskAfterCommit({ changes }: Commit, task: Task): Task {
 
 /** Also checks the presence in memory, because the loss may be saved only in the current commit. */
 function isMarkedLost({ coordinator, queue: { state } }: RunningCoordinator, id: NodeId): boolean {
-  const isUnseen = state.nodeStatus.get(id)?.unseenSinceMs !== undefined;
+  const isUnseen = state.nodeStatus.get(id)?.lastSeenAtMs !== undefined;
   return isUnseen || coordinator.worldOf(state).presence.get(id) === "lost";
 }

@@ -43,7 +43,7 @@ function unreplacedSlots(
   if (world.failoverSuspended) return found;
   const live = world.state.task
     .values()
-    .filter(({ desired, withdrawal }) => desired === "running" && withdrawal === undefined);
+    .filter(({ desired, deregistration }) => desired === "running" && deregistration === undefined);
   for (const [key, tasks] of Map.groupBy(live, ({ serviceId, slot }) => `${serviceId}/${slot}`)) {
     const [task] = tasks;
     const service = task === undefined ? undefined : world.state.service.get(task.serviceId);

@@ -51,7 +51,7 @@ export class MoveChecks extends BaseObserver {
     if (before === undefined) this.#checkParallelism(state, task);
     if (task.nodeId !== undefined && before?.nodeId === undefined) this.#checkDependencies(state, task);
     if (acquiresResources(state, task)) this.#checkSingleWriter(state, task);
-    if (task.withdrawal !== undefined && before?.withdrawal === undefined && before !== undefined)
+    if (task.deregistration !== undefined && before?.deregistration === undefined && before !== undefined)
       this.#checkReplacementHealthy(state, before, task);
   }
 
@@ -100,7 +100,7 @@ export class MoveChecks extends BaseObserver {
       return (
         one.desired === "running" &&
         // A cancelled replacement does not count. The original task keeps running.
-        one.withdrawal === undefined &&
+        one.deregistration === undefined &&
         isMove(one) &&
         // When two versions run side by side, each has its own limit.
         one.specVersion === task.specVersion &&

@@ -63,14 +63,14 @@ export class NetworkChecks extends BaseObserver {
     const leaving = new Set(changes.flatMap((one) => (one.kind === "node" && one.op === "delete" ? [one.id] : [])));
     for (const change of changes) {
       if (change.kind !== "task" || change.op !== "put") continue;
-      const { id, nodeId, desired, withdrawal, endedAtMs } = change.record;
-      if (desired !== "shutdown" || withdrawal === undefined || endedAtMs === undefined || nodeId === undefined)
+      const { id, nodeId, desired, deregistration, endedAtMs } = change.record;
+      if (desired !== "shutdown" || deregistration === undefined || endedAtMs === undefined || nodeId === undefined)
         continue;
       if (leaving.has(nodeId)) continue;
       // Such a task serves nobody, so its stop does not wait for the routes, as on a lost node.
       if (isDownWithEngine(state, change.record)) continue;
       if (endedAtMs !== coordinating.clock.nowMs() || !coordinator.isReady(nodeId)) continue;
-      if (endedAtMs - withdrawal.startedAtMs >= DEREGISTRATION_TIMEOUT_MS) continue;
+      if (endedAtMs - deregistration.startedAtMs >= DEREGISTRATION_TIMEOUT_MS) continue;
       for (const host of this.#members()) {
         // The coordinator does not wait for a node that the operator declared dead, even if it is alive.
         if (!coordinator.isReady(host.id) || state.node.get(host.id)?.confirmedDeadAtMs !== undefined) continue;
@@ -146,7 +146,7 @@ export class NetworkChecks extends BaseObserver {
   #isConsideredStopped(container: SimContainer): boolean {
     const task =
       container.request === undefined ? undefined : this.#cluster.state.task.get(container.request.task.taskId);
-    return task === undefined || hasReleasedResources(this.#cluster.state, task) || task.released === true;
+    return task === undefined || hasReleasedResources(this.#cluster.state, task) || task.isAddressReleased === true;
   }
 
   #checkRuleTarget(host: Host, container: SimContainer): void {

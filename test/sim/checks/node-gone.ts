@@ -15,7 +15,7 @@ export function isNodeGone(coordinating: RunningCoordinator | undefined, state: 
   if (node === undefined || node.confirmedDeadAtMs !== undefined) return true;
   const presence = coordinating?.coordinator.worldOf(state).presence.get(id);
   if (presence === "ready") return false;
-  return presence === "lost" || state.nodeStatus.get(id)?.unseenSinceMs !== undefined;
+  return presence === "lost" || state.nodeStatus.get(id)?.lastSeenAtMs !== undefined;
 }
 
 /** Whether the node has reported that its engine does not respond. */

@@ -115,8 +115,9 @@ export class PlanChecks extends BaseObserver {
       this.#parallelism.created(state, task);
     }
     if (task.nodeId !== undefined && before?.nodeId === undefined) this.#checkPlacement(state, task, task.nodeId);
-    const isWithdrawn = task.withdrawal !== undefined && before?.withdrawal === undefined;
-    const isStopped = task.desired !== "running" && before?.desired === "running" && before.withdrawal === undefined;
+    const isWithdrawn = task.deregistration !== undefined && before?.deregistration === undefined;
+    const isStopped =
+      task.desired !== "running" && before?.desired === "running" && before.deregistration === undefined;
     if (before?.desired === "running" && task.desired === "shutdown") this.#checkDeregistered(state, before, task);
     if (isWithdrawn) this.#withdrawnMs.set(task.id, this.#nowMs);
     if (before !== undefined && (isWithdrawn || isStopped)) {
@@ -139,8 +140,8 @@ export class PlanChecks extends BaseObserver {
     // A task that never started was never in the routes, and the last serving task stays in them.
     const wasNeverStarted = before.onlyPrepare === true && before.startsAfter === undefined;
     if (wasNeverStarted || (task.isLastServing === true && this.#isOnlyServingTask(state, task))) return;
-    const { withdrawal } = before;
-    if (withdrawal === undefined)
+    const { deregistration } = before;
+    if (deregistration === undefined)
       return this.#findings.report(
         "S15",
         `${nameOf(state, task)} is stopped (${task.desiredReason}) and was in the routes`,
@@ -149,7 +150,7 @@ export class PlanChecks extends BaseObserver {
     const isKnown = [...state.node.values()].every(
       ({ id }) =>
         isNodeGone(this.#coordinating, state, id) ||
-        (progress?.get(id)?.routesApplied ?? 0) >= withdrawal.routesGeneration,
+        (progress?.get(id)?.routesApplied ?? 0) >= deregistration.routesGeneration,
     );
     const waitedMs = this.#nowMs - (this.#withdrawnMs.get(task.id) ?? 0);
     this.#findings.check(
@@ -165,7 +166,7 @@ export class PlanChecks extends BaseObserver {
         other.serviceId === task.serviceId &&
         other.id !== task.id &&
         other.desired === "running" &&
-        other.withdrawal === undefined &&
+        other.deregistration === undefined &&
         other.weight > 0 &&
         this.#isHealthy(state, other),
     );
@@ -347,8 +348,8 @@ export class PlanChecks extends BaseObserver {
     const before = state.rollout.get(rollout.id);
     const wasPaused = before?.state === "paused";
     // A rollout is saved again when a clock step shifts its timestamps.
-    const isSame = wasPaused && before.toVersion === rollout.toVersion && before.paused?.byHand !== true;
-    const isHalted = rollout.state === "paused" && rollout.paused?.byHand !== true;
+    const isSame = wasPaused && before.toVersion === rollout.toVersion && before.paused?.isManual !== true;
+    const isHalted = rollout.state === "paused" && rollout.paused?.isManual !== true;
     if (isHalted && !isSame && rollout.fromVersion !== rollout.toVersion) this.#failed.add(key);
     else if (wasPaused && rollout.state !== "paused") this.#failed.delete(key);
   }
@@ -362,7 +363,7 @@ export class PlanChecks extends BaseObserver {
     if (service?.mode.kind !== "replicated" || service.version !== rollout.toVersion || !isSame || !isMore) return;
     const policy = this.#policyOf(state, service);
     if (policy === undefined || policy.failureAction === "continue" || rollout.fromVersion === undefined) return;
-    const counting = rollout.failedTaskIds.length - (rollout.forgiven ?? 0);
+    const counting = rollout.failedTaskIds.length - (rollout.ignoredFailures ?? 0);
     this.#findings.check(
       "S11",
       counting <= policy.maxFailureRatio * service.mode.replicas,
@@ -377,7 +378,7 @@ function hasFailedDurably(state: State, key: string): boolean {
   const service = state.service.get(asId<"service">(key.slice(0, key.indexOf("/"))));
   if (service === undefined || `${service.id}/${service.version}/${service.force}` !== key) return true;
   const rollout = state.rollout.get(service.id);
-  return rollout?.state === "paused" && rollout.paused?.byHand !== true;
+  return rollout?.state === "paused" && rollout.paused?.isManual !== true;
 }
 
 function labelOf(node: Node, attribute: string): string | undefined {

@@ -10,7 +10,7 @@ export type Slot = {
 };
 
 export function slotOf(tasks: readonly Task[]): Slot {
-  const live = tasks.filter((task) => task.desired === "running" && task.withdrawal === undefined);
+  const live = tasks.filter((task) => task.desired === "running" && task.deregistration === undefined);
   const ended = tasks.filter((task) => task.desired !== "running").toSorted((a, b) => a.createdAtMs - b.createdAtMs);
   return { live, last: ended.slice(-1) };
 }

@@ -39,7 +39,7 @@ export function unmetConditions(cluster: Cluster, givenUp: ReadonlySet<Host>): r
     return [
       {
         invariant: "L1",
-        sentence: `${disconnected.name} is not in contact: ${running.coordinator.messageOf(disconnected.id)}`,
+        sentence: `${disconnected.name} is not in contact: ${running.coordinator.statusMessageOf(disconnected.id)}`,
       },
     ];
   return [
@@ -89,7 +89,7 @@ function checkService({ state }: Cluster, service: Service, hosts: readonly Host
   if (waiting.some(({ waitsFor }) => waitsFor === "service"))
     return hasUnhealthyDependency(state, hosts, service)
       ? []
-      : [{ invariant: "L6", sentence: `${service.name} waits for what is there: ${waiting[0]?.waiting}` }];
+      : [{ invariant: "L6", sentence: `${service.name} waits for what is there: ${waiting[0]?.waitReason}` }];
   const stuck = waiting.flatMap((task) => checkWaitingTask(state, service, task));
   if (stuck.length > 0) return stuck;
   // A task that waits for a node blocks the rollout and the slots after it.
@@ -156,7 +156,7 @@ function hasUnhealthyDependency(state: State, hosts: readonly Host[], service: S
 
 /** Reports a task that waits without a reason, or although a node has room for it. */
 function checkWaitingTask(state: State, service: Service, task: Task): readonly UnmetCondition[] {
-  const reason = task.waiting ?? "";
+  const reason = task.waitReason ?? "";
   if (reason === "")
     return [{ invariant: "L6", sentence: `a task of ${service.name} has no node and does not say why` }];
   const sentence = needlessWait(state, task, () => true);

@@ -58,8 +58,8 @@ export class TrialChecks {
     this.#recordPeriod(status.id, status.state === "running" && status.healthy === true, nowMs);
   }
 
-  nodeStatus({ id, conditions, unseenSinceMs }: NodeStatus, nowMs: number): void {
-    this.#recordPeriod(id, conditions?.engine !== undefined || unseenSinceMs !== undefined, nowMs);
+  nodeStatus({ id, conditions, lastSeenAtMs }: NodeStatus, nowMs: number): void {
+    this.#recordPeriod(id, conditions?.engine !== undefined || lastSeenAtMs !== undefined, nowMs);
   }
 
   #recordPeriod(id: string, isHealthy: boolean, nowMs: number): void {
@@ -76,8 +76,9 @@ export class TrialChecks {
     const service = state.service.get(task.serviceId);
     const rollout = service === undefined ? undefined : currentRollout(state, service);
     if (service === undefined) return;
-    const isLeaving = before !== undefined && before.withdrawal === undefined && task.withdrawal !== undefined;
-    if (isLeaving && /is no longer a rollback target$|is not on trial any more$/.test(task.desiredReason))
+    const isShuttingDown =
+      before !== undefined && before.deregistration === undefined && task.deregistration !== undefined;
+    if (isShuttingDown && /is no longer a rollback target$|is not on trial any more$/.test(task.desiredReason))
       this.#findings.check(
         "S11",
         hashOf(state, task) !== hashOf(state, { ...task, specVersion: service.version }) || task.force < service.force,
@@ -85,7 +86,7 @@ export class TrialChecks {
       );
     if (rollout === undefined) return;
     const phase = rollout.paused?.from ?? rollout.state;
-    if (isLeaving && (phase === "trial" || phase === "switched") && !isNewTask(state, rollout, task))
+    if (isShuttingDown && (phase === "trial" || phase === "switched") && !isNewTask(state, rollout, task))
       this.#findings.check(
         "S10",
         !task.desiredReason.startsWith("updated to version"),
@@ -133,7 +134,7 @@ export class TrialChecks {
     const slots = [...Map.groupBy(fresh, (task) => task.onlyNode ?? task.slot).values()];
     const isWorking = slots.every((slot) => slot.some((task) => view.isHealthy(task) || isCompleted(state, task)));
     this.#findings.check("S10", isWorking, () => `${service.name} is promoted, and not every new task is healthy`);
-    if ((service.asked?.promotions ?? 0) > (before.answered?.promotions ?? 0)) return;
+    if ((service.rolloutRequest?.promotions ?? 0) > (before.handledRequests?.promotions ?? 0)) return;
     const holdMs = strategy.holdMs ?? Number.POSITIVE_INFINITY;
     const heldMs = slots.map((slot) => this.#healthyForMs(state, before, slot, view.nowMs));
     const least = Math.min(...heldMs, Number.POSITIVE_INFINITY);
@@ -174,7 +175,7 @@ export class TrialChecks {
     const key = `${next.toVersion}/${next.force}`;
     const known = this.#progress.get(next.id);
     const isSame = known?.key === key && before !== undefined;
-    if (isSame && next.state.endsWith("paused") && next.paused?.byHand === true) {
+    if (isSame && next.state.endsWith("paused") && next.paused?.isManual === true) {
       this.#progress.set(next.id, { ...known, pausedAtMs: known.pausedAtMs ?? nowMs });
       return;
     }
@@ -226,7 +227,7 @@ function newTasksOf(state: State, rollout: Rollout): readonly Task[] {
     (task) =>
       task.serviceId === rollout.id &&
       task.desired === "running" &&
-      task.withdrawal === undefined &&
+      task.deregistration === undefined &&
       isNewTask(state, rollout, task),
   );
 }

@@ -15,8 +15,8 @@ export const NEEDLESS_WAIT_RULE: DeadlineRule = {
   invariant: "L6",
   withinMs: PLACED_WITHIN_MS,
   find: ({ queue: { state }, coordinator }) => {
-    const { leaving } = coordinator.worldOf(state);
-    const isReady = ({ id }: Node): boolean => coordinator.isReady(id) && leaving?.has(id) !== true;
+    const { shuttingDown } = coordinator.worldOf(state);
+    const isReady = ({ id }: Node): boolean => coordinator.isReady(id) && shuttingDown?.has(id) !== true;
     return new Map(
       [...state.task.values()].flatMap((task) => {
         const sentence = needlessWait(state, task, isReady);
@@ -31,9 +31,9 @@ export const NEEDLESS_WAIT_RULE: DeadlineRule = {
  * task waits for something else.
  */
 export function needlessWait(state: State, task: Task, isReady: (node: Node) => boolean): string | undefined {
-  if (task.desired !== "running" || task.withdrawal !== undefined || task.nodeId !== undefined) return undefined;
+  if (task.desired !== "running" || task.deregistration !== undefined || task.nodeId !== undefined) return undefined;
   const spec = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec;
-  const reason = task.waiting ?? "";
+  const reason = task.waitReason ?? "";
   // these tasks wait for another task or for a dependency, not for room
   if (spec === undefined || task.waitsFor !== undefined) return undefined;
   const { ports, placement, container } = spec.template;

@@ -24,8 +24,8 @@ const NEVER_REPEATED: ReadonlySet<string> = new Set([
   "refuse",
   "bye",
   "config",
-  "noConfig",
-  "wantConfig",
+  "configUnavailable",
+  "configRequest",
 ]);
 /** The longest delay until TCP retransmits after a partition has healed. */
 const RETRY_MS = 1_000;

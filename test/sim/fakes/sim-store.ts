@@ -207,7 +207,7 @@ export class SimStore implements Store {
     const file = this.#file;
     const newest = newestEpoch(file);
     if (commit.epoch !== newest) throw staleCoordinatorError(commit.epoch, newest);
-    for (const guard of commit.guards) checkPrecondition(file.state, guard);
+    for (const guard of commit.preconditions) checkPrecondition(file.state, guard);
     for (const change of commit.changes) if (change.op === "put") checkIntegers(change.kind, change.record);
     const revision = file.revision + 1;
     const { atMs } = commit;

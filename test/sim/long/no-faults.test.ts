@@ -82,7 +82,7 @@ describe("node capacity", { timeout: TIMEOUT_MS }, () => {
     const task = [...cluster.state.task.values()].find(
       (one) => one.desiredReason === "its slot is empty" && one.nodeId === undefined,
     );
-    expect(task?.waiting).toMatch(/draining|paused/);
+    expect(task?.waitReason).toMatch(/draining|paused/);
     ask(cluster, updateNode({ ref: first.id, patch: { availability: "active" } }));
     cluster.run(30_000);
     expect(first.engine.running.some((container) => container.name.startsWith("big_one.1"))).toBe(true);

@@ -30,8 +30,8 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
   {
     name: "a renewal does not require the current assignments",
     in: "NodeSession.#renewLease",
-    find: "...(assignmentsVersion === undefined ? {} : { work: assignmentsVersion })",
-    replace: "work: { epoch: 0, generation: 0 }",
+    find: "...(assignmentsVersion === undefined ? {} : { assignmentsVersion })",
+    replace: "assignmentsVersion: { epoch: 0, generation: 0 }",
     faults: [...PARTITION_FAULTS, "agent's disk slow"],
   },
   {
@@ -74,7 +74,7 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
   {
     name: "a replacement is placed before the end of its predecessor is committed",
     in: "ClusterView.mayStillRun",
-    find: "if (world.routesGeneration < (task.endsFrom ?? 0)) return true;",
+    find: "if (world.routesGeneration < (task.stopGeneration ?? 0)) return true;",
     replace: "",
     faults: [...PARTITION_FAULTS, "coordinator's disk slow"],
   },

@@ -47,7 +47,7 @@ export const JOB_MUTANTS: readonly Mutant[] = [
   {
     name: "a suspended job still starts runs",
     in: "planStarts",
-    find: "if (jobControl.suspended) return;",
+    find: "if (isSuspended) return;",
     replace: "",
     jobs: JOBS,
   },
@@ -68,7 +68,7 @@ export const JOB_MUTANTS: readonly Mutant[] = [
   {
     name: "one successful run triggers a dependent job repeatedly",
     in: "planRunAfterJobs",
-    find: 'startRun(context, "after", { followed: successes });',
+    find: 'startRun(context, "after", { triggeringRuns: successes });',
     replace: 'startRun(context, "after", {});',
     jobs: JOBS,
   },

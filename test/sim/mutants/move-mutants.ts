@@ -44,8 +44,8 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   {
     name: "a node that was lost twice gets no task, although one is pending",
     in: "checkConnection",
-    find: 'if (presence === "ready") return world.leaving',
-    replace: 'if (presence === "ready" && (status?.lostAtMs ?? []).length < 2) return world.leaving',
+    find: 'if (presence === "ready") return world.shuttingDown',
+    replace: 'if (presence === "ready" && (status?.lostAtMs ?? []).length < 2) return world.shuttingDown',
     faults: ["host loses power", "node isolated", "node cut from coordinator"],
   },
   {

@@ -23,16 +23,16 @@ const LEASES: readonly Mutant[] = [
   {
     name: "receiving any frame renews the lease",
     in: "AgentSession.#receive",
-    find: 'if (frame.type === "grant") return this.#handleLeaseRenewal(frame);',
+    find: 'if (frame.type === "leaseRenewal") return this.#handleLeaseRenewal(frame);',
     replace:
-      'if (this.#isOpen) this.#shared.lease.renew(this.#shared.lease.recordHeartbeat(), 6_000);\n    if (frame.type === "grant") return this.#handleLeaseRenewal(frame);',
+      'if (this.#isOpen) this.#shared.lease.renew(this.#shared.lease.recordHeartbeat(), 6_000);\n    if (frame.type === "leaseRenewal") return this.#handleLeaseRenewal(frame);',
     faults: ["node cut one way", "node clogged", "slow network"],
   },
   {
     name: "sending a heartbeat renews the lease",
     in: "AgentSession.#heartbeat",
-    find: 'this.#stream.send({ type: "beat", seq });',
-    replace: 'this.#shared.lease.renew(seq, 6_000);\n    this.#stream.send({ type: "beat", seq });',
+    find: 'this.#stream.send({ type: "heartbeat", seq });',
+    replace: 'this.#shared.lease.renew(seq, 6_000);\n    this.#stream.send({ type: "heartbeat", seq });',
     faults: ["node cut one way", "node isolated"],
   },
   {
@@ -45,15 +45,15 @@ const LEASES: readonly Mutant[] = [
   {
     name: "one missed heartbeat marks a node as lost",
     in: "presenceOf",
-    find: "if (silentMs < LEASE_MS) return lease.isConnected",
-    replace: "if (silentMs < 2_200) return lease.isConnected",
+    find: "if (unresponsiveMs < LEASE_MS) return lease.isConnected",
+    replace: "if (unresponsiveMs < 2_200) return lease.isConnected",
     faults: ["slow network", "lossy network", "node clogged"],
   },
   {
     name: "one dropped connection marks a node as lost",
     in: "presenceOf",
-    find: "if (silentMs < LEASE_MS) return lease.isConnected",
-    replace: "if (lease.isConnected && silentMs < LEASE_MS) return lease.isConnected",
+    find: "if (unresponsiveMs < LEASE_MS) return lease.isConnected",
+    replace: "if (lease.isConnected && unresponsiveMs < LEASE_MS) return lease.isConnected",
     faults: ["agent killed", "agent restarted", "node cut from coordinator"],
   },
   {
@@ -127,17 +127,17 @@ const TRUST: readonly Mutant[] = [
   {
     name: "the state in memory changes before the commit is on disk",
     in: "CommitQueue.#write",
-    find: "const guards = storePreconditions(requests);",
+    find: "const preconditions = storePreconditions(requests);",
     replace:
-      "applyChanges(this.#state, changes);\n      this.#revision += 1;\n      for (const listener of this.#listeners) listener(changes, this.#revision, []);\n      const guards = storePreconditions(requests);",
+      "applyChanges(this.#state, changes);\n      this.#revision += 1;\n      for (const listener of this.#listeners) listener(changes, this.#revision, []);\n      const preconditions = storePreconditions(requests);",
     faults: ["coordinator killed", "coordinator's disk slow", "coordinator loses power"],
   },
   {
     name: "a change is acknowledged before it is on disk",
     in: "CommitQueue.#write",
-    find: "const guards = storePreconditions(requests);",
+    find: "const preconditions = storePreconditions(requests);",
     replace:
-      "for (const entry of prepared) entry.resolve({ result: entry.request.result, revision: this.#revision + 1, events: [] });\n      const guards = storePreconditions(requests);",
+      "for (const entry of prepared) entry.resolve({ result: entry.request.result, revision: this.#revision + 1, events: [] });\n      const preconditions = storePreconditions(requests);",
     faults: ["coordinator killed", "coordinator's disk slow"],
   },
   {
@@ -232,7 +232,7 @@ const PLANS: readonly Mutant[] = [
   {
     name: "a task is stopped before it is removed from the routes",
     in: "PlanBuilder.stopGracefully",
-    find: 'this.steps.push({ kind: "withdraw", taskId: record.id, routesGeneration: nextGeneration, atMs: nowMs, reason });',
+    find: 'this.steps.push({ kind: "deregister", taskId: record.id, routesGeneration: nextGeneration, atMs: nowMs, reason });',
     replace: "this.#stop(task, reason);",
   },
   {

@@ -7,13 +7,13 @@ export const ROUTE_MUTANTS: readonly Mutant[] = [
   {
     name: "a deregistered task stays in the routes",
     in: "endpointStateOf",
-    find: '|| task.withdrawal !== undefined) return "out";',
+    find: '|| task.deregistration !== undefined) return "out";',
     replace: ') return "out";',
   },
   {
     name: "a task is stopped before nodes acknowledge its deregistration",
     in: "PlanBuilder.finishDeregistration",
-    find: "if (laggingNodes.length > 0 && !this.view.isDue(withdrawal.startedAtMs + DEREGISTRATION_TIMEOUT_MS)) return;",
+    find: "if (laggingNodes.length > 0 && !this.view.isDue(deregistration.startedAtMs + DEREGISTRATION_TIMEOUT_MS)) return;",
     replace: "if (laggingNodes.length > 99) return;",
     faults: ["network rules fail"],
   },

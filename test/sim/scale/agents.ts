@@ -93,7 +93,7 @@ class Agent {
 
   #handleFrame(frame: CoordinatorFrame): void {
     if (frame.type === "open") void this.#open(frame);
-    else if (frame.type === "work") this.#applyAssignments(frame.delta);
+    else if (frame.type === "assignments") this.#applyAssignments(frame.delta);
     else if (frame.type === "routes") this.#applyRoutes(frame);
   }
 
@@ -131,11 +131,11 @@ class Agent {
     this.#send({
       type: "welcome",
       token,
-      ...(this.#held === undefined ? {} : { held: this.#held }),
-      heldHashes: {},
+      ...(this.#held === undefined ? {} : { assignmentsVersion: this.#held }),
+      assignmentHashes: {},
       ...(this.#routes === undefined
         ? {}
-        : { routes: { held: this.#routes, hashes: Object.fromEntries(this.#routeHashes) } }),
+        : { routes: { version: this.#routes, hashes: Object.fromEntries(this.#routeHashes) } }),
       node: {
         bootId: `boot-${this.#number}`,
         agentVersion: "1.0.0",
@@ -155,7 +155,7 @@ class Agent {
   #sendHeartbeats(): void {
     if (!this.#isOpen) return;
     heartbeats += 1;
-    this.#send({ type: "beat", seq: ++this.#seq });
+    this.#send({ type: "heartbeat", seq: ++this.#seq });
     this.#heartbeat = setTimeout(() => this.#sendHeartbeats(), HEARTBEAT_INTERVAL_MS);
   }
 
@@ -167,7 +167,7 @@ class Agent {
       diskFreeBytes: 1e11,
       diskTotalBytes: 2e11,
     };
-    this.#send({ type: "measured", measured });
+    this.#send({ type: "metrics", metrics: measured });
     this.#measure = setTimeout(() => this.#sendMetrics(), MEASURE_MS);
   }
 
@@ -213,7 +213,7 @@ class Agent {
     after(OBSERVE_BATCH_MS, () => {
       this.#isBatching = false;
       if (!this.#isOpen) return;
-      this.#send({ type: "observe", tasks: [...this.#changed.values()], gone: [...this.#gone] });
+      this.#send({ type: "taskStatus", tasks: [...this.#changed.values()], removedTaskIds: [...this.#gone] });
       this.#changed.clear();
       this.#gone.clear();
     });

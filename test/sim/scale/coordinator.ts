@@ -204,7 +204,7 @@ async function main(): Promise<void> {
     epoch: () => 1,
     nowMs: () => clock.nowMs(),
     nodeContact: (id) => ({
-      message: coordinator.messageOf(id),
+      message: coordinator.statusMessageOf(id),
       needsUpgrade: coordinator.needsUpgrade(id),
       routesBehindMs: coordinator.routesBehindMs(id),
     }),
@@ -256,12 +256,12 @@ async function main(): Promise<void> {
   const events = { lost: 0 };
   queue.onCommit((changes) => {
     for (const change of changes)
-      if (change.op === "put" && change.kind === "nodeStatus" && change.record.unseenSinceMs !== undefined)
+      if (change.op === "put" && change.kind === "nodeStatus" && change.record.lastSeenAtMs !== undefined)
         events.lost += 1;
   });
   watching.begin("all connections broken");
   await agents.request({ what: "storm" });
-  const isAnyAway = (): boolean => ids.some((id) => coordinator.messageOf(id) !== "");
+  const isAnyAway = (): boolean => ids.some((id) => coordinator.statusMessageOf(id) !== "");
   const stormSeconds = await secondsUntil("every node is back", () => !isAnyAway() && isAllReady());
   await Bun.sleep(8_000);
   const falseLosses = events.lost;
@@ -291,9 +291,9 @@ async function main(): Promise<void> {
   };
   console.log(JSON.stringify(measured));
   watching.stop();
-  stop("measured");
+  stop("metrics");
   await api.stop();
-  await queue.close("measured");
+  await queue.close("metrics");
   await store.close();
   agents.stop();
   reader.stop();

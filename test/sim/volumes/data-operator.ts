@@ -152,7 +152,9 @@ export class DataOperator {
   /** Takes away a node with data, if possible one with a copy. The user then promotes it, confirms the node dead, or waits. */
   readonly #loseNode: Action = (anyVolume) => {
     const { state, simulation } = this.#input.cluster;
-    const replica = this.#chance.pick([...state.volumeCopy.values()].filter(({ atMs }) => atMs !== undefined));
+    const replica = this.#chance.pick(
+      [...state.volumeReplica.values()].filter(({ snapshotAtMs }) => snapshotAtMs !== undefined),
+    );
     const volume = state.volume.get(replica?.id ?? "") ?? anyVolume;
     const { scheduler, network, journal } = simulation;
     const host = this.#hostOf(state.volumePin.get(volume.id)?.nodeIds[0]);
@@ -202,7 +204,7 @@ export class DataOperator {
       const host = this.#hostOf(nodeId);
       return host !== undefined && this.#isConnected(host.id) ? model.diskOf(host).entries.has(name) : undefined;
     };
-    const replica = [...cluster.state.volumeCopy.values()].find(({ volumeIds }) => volumeIds.includes(id));
+    const replica = [...cluster.state.volumeReplica.values()].find(({ volumeIds }) => volumeIds.includes(id));
     if (has(replica?.nodeId) === false) return false;
     const isPrimaryGone = has(cluster.state.volumePin.get(id)?.nodeIds[0]) === false;
     return await this.run(`promote ${name}`, promoteVolumeReplica(id, this.worldOf, isPrimaryGone));
@@ -218,10 +220,10 @@ export class DataOperator {
     });
   }
 
-  readonly use = ({ id, name, replacedIn }: Volume, host: Host): Promise<boolean> => {
+  readonly use = ({ id, name, originalName }: Volume, host: Host): Promise<boolean> => {
     const { model, checks, cluster } = this.#input;
     const at =
-      (replacedIn === undefined ? undefined : this.#hostOf(cluster.state.volumePin.get(id)?.nodeIds[0])) ?? host;
+      (originalName === undefined ? undefined : this.#hostOf(cluster.state.volumePin.get(id)?.nodeIds[0])) ?? host;
     const namesOnNode = new Set(model.diskOf(at).entries.keys());
     const command = useVolumeData({ ref: id, node: at.name, worldOf: this.worldOf, namesOnNode });
     return this.run(`use ${name} on ${at.name}`, (state, context) => {
@@ -262,11 +264,11 @@ export class DataOperator {
     this.run(`backup ${name}`, backUpVolume({ ref: id, worldOf: this.worldOf }));
 
   /** `volume prune` names what `volume ls` lists as old copies and as replaced data. */
-  readonly #prune: Action = ({ id, name, replacedIn }) =>
-    this.run(`prune ${name}`, replacedIn === undefined ? removeStaleData(id) : removeVolume(id, true), (state) => {
-      const { old = [] } = state.volumePin.get(id) ?? {};
+  readonly #prune: Action = ({ id, name, originalName }) =>
+    this.run(`prune ${name}`, originalName === undefined ? removeStaleData(id) : removeVolume(id, true), (state) => {
+      const { staleNodeIds = [] } = state.volumePin.get(id) ?? {};
       for (const host of this.#input.cluster.nodes)
-        if (replacedIn !== undefined || old.includes(host.id)) this.#input.checks.userNamed(host, name);
+        if (originalName !== undefined || staleNodeIds.includes(host.id)) this.#input.checks.userNamed(host, name);
     });
 
   readonly #removeStack: Action = ({ stack }) => {

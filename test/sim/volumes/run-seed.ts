@@ -149,7 +149,7 @@ class VolumeRun {
     const { state, nodes, machine } = this.#cluster;
     if (machine.running === undefined) return "no coordinator runs";
     if (state.volumeTransfer.size > 0) return "a transfer has neither finished nor ended";
-    const deletions = [...state.volumeDeletion.values()].flatMap(({ copies }) => copies);
+    const deletions = [...state.volumeDeletion.values()].flatMap(({ targets }) => targets);
     const members = nodes.filter(({ isSupervised }) => isSupervised);
     if (deletions.some(({ nodeId }) => members.some(({ id }) => id === nodeId))) return "a deletion has not finished";
     for (const { id, name } of state.service.values()) {
@@ -157,7 +157,7 @@ class VolumeRun {
         ({ serviceId, desired }) => serviceId === id && desired === "running",
       );
       if (!tasks.some((task) => state.taskStatus.get(task.id)?.state === "running"))
-        return `${name} does not run: ${tasks.map((task) => task.waiting ?? state.taskStatus.get(task.id)?.reason).join("; ")}`;
+        return `${name} does not run: ${tasks.map((task) => task.waitReason ?? state.taskStatus.get(task.id)?.reason).join("; ")}`;
     }
     for (const host of members) {
       const staging = [...this.#model.diskOf(host).entries.keys()].find(parseStagingName);

@@ -213,7 +213,7 @@ export class Operator {
 
   #confirmDead(): void {
     const { state, machine } = this.#cluster;
-    const lost = this.#cluster.nodes.filter((host) => state.nodeStatus.get(host.id)?.unseenSinceMs !== undefined);
+    const lost = this.#cluster.nodes.filter((host) => state.nodeStatus.get(host.id)?.lastSeenAtMs !== undefined);
     const host = this.#chance.pick(lost);
     if (host === undefined) return;
     const isInContact = machine.running?.coordinator.isReady(host.id) === true;

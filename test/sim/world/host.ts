@@ -172,7 +172,7 @@ export class Host implements NetworkMachine {
     };
   }
 
-  facts(): Omit<NodeStatus, "id" | "unseenSinceMs" | "lostAtMs"> {
+  facts(): Omit<NodeStatus, "id" | "lastSeenAtMs" | "lostAtMs"> {
     return {
       bootId: this.bootId,
       agentVersion: "1.0.0",

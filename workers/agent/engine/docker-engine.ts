@@ -379,10 +379,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
   }
 }
 
-/**
- * Resolves with the result, or with undefined if the error's kind (`fault`) is one of `ignoredKinds` (default: not
- * found).
- */
+/** Resolves with the result, or with undefined if the error's kind is one of `ignoredKinds` (default: not found). */
 export async function ignoreNotFound<Result>(
   call: Promise<Result>,
   ignoredKinds: readonly string[] = ["not_found", "image_not_found"],
@@ -390,7 +387,7 @@ export async function ignoreNotFound<Result>(
   try {
     return await call;
   } catch (error) {
-    if (error instanceof EngineError && ignoredKinds.includes(error.fault)) return undefined;
+    if (error instanceof EngineError && ignoredKinds.includes(error.kind)) return undefined;
     throw error;
   }
 }

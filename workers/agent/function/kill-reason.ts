@@ -12,7 +12,7 @@ const USABLE_MEMORY_FRACTION = 0.85;
 export type HealthSample = {
   readonly isLoaded: boolean;
   /** Time since the last heartbeat, or since the start. */
-  readonly silentMs: number;
+  readonly unresponsiveMs: number;
   readonly usedBytes: number;
   /** Infinity if there is no limit. */
   readonly limitBytes: number;
@@ -23,7 +23,7 @@ export type KillReason = { readonly status: string; readonly body: string; reado
 
 /** Returns the reason to kill the function, or undefined if it may keep running. */
 export function findKillReason(
-  { isLoaded, silentMs, usedBytes, limitBytes }: HealthSample,
+  { isLoaded, unresponsiveMs, usedBytes, limitBytes }: HealthSample,
   limits: WatchdogLimits,
 ): KillReason | undefined {
   if (usedBytes > limitBytes * USABLE_MEMORY_FRACTION)
@@ -33,7 +33,7 @@ export function findKillReason(
       line: `out of memory: the function uses ${mib(usedBytes)} of ${mib(limitBytes)} MiB and is stopped. Raise the limit with --memory or mem_limit`,
     };
   const { timeoutMs, loadWithinMs } = limits;
-  if (silentMs <= (isLoaded ? timeoutMs + heartbeatIntervalMs(timeoutMs) : loadWithinMs)) return undefined;
+  if (unresponsiveMs <= (isLoaded ? timeoutMs + heartbeatIntervalMs(timeoutMs) : loadWithinMs)) return undefined;
   return {
     status: "504 Gateway Timeout",
     body: "The function did not answer in time.\n",

@@ -25,7 +25,7 @@ async function runWatchdog(input: WatchdogInput): Promise<void> {
 function waitForKillReason(vitals: Vitals, input: WatchdogInput): KillReason {
   const intervalMs = heartbeatIntervalMs(input.timeoutMs);
   let lastHeartbeats = 0;
-  let silentMs = 0;
+  let unresponsiveMs = 0;
   let limitBytes = readMemoryLimit();
   for (;;) {
     const startMs = performance.now();
@@ -33,14 +33,14 @@ function waitForKillReason(vitals: Vitals, input: WatchdogInput): KillReason {
     Bun.sleepSync(CHECK_INTERVAL_MS);
     const { heartbeats } = vitals;
     // cap the increment, so that time in which the whole container was paused does not count
-    silentMs =
+    unresponsiveMs =
       heartbeats === lastHeartbeats
-        ? silentMs + Math.min(performance.now() - startMs, intervalMs + CHECK_INTERVAL_MS)
+        ? unresponsiveMs + Math.min(performance.now() - startMs, intervalMs + CHECK_INTERVAL_MS)
         : 0;
     if (heartbeats !== lastHeartbeats) limitBytes = readMemoryLimit();
     lastHeartbeats = heartbeats;
     const killReason = findKillReason(
-      { isLoaded: heartbeats !== 0, silentMs, usedBytes: readUsedMemory(), limitBytes },
+      { isLoaded: heartbeats !== 0, unresponsiveMs, usedBytes: readUsedMemory(), limitBytes },
       input,
     );
     if (killReason !== undefined) return killReason;

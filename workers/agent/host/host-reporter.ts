@@ -1,4 +1,4 @@
-// Reports the node's metrics to the connected coordinator every 5 s, in "measured" frames. Every 30 s it also checks
+// Reports the node's metrics to the connected coordinator every 5 s, in "metrics" frames. Every 30 s it also checks
 // the node's facts (Docker version, resources, ports in use) and reports them if they have changed.
 
 import type { Welcome } from "../../../src/core/protocol/frames.ts";
@@ -39,8 +39,8 @@ export class HostReporter {
     const cpu = cpuTimes();
     const disk = diskBytes(this.#facts.engineRoot ?? this.#fallbackDir);
     this.#core.sendFrame({
-      type: "measured",
-      measured: {
+      type: "metrics",
+      metrics: {
         cpuFraction: cpuFraction(this.#lastCpuTimes, cpu),
         memoryUsedBytes: memoryUsedBytes(),
         diskFreeBytes: disk.free,

@@ -60,7 +60,7 @@ export type Handler =
   | LinesHandler<ReceivedRequest>
   | FramesHandler<ReceivedRequest>;
 
-/** The handlers by endpoint name. `ingressFigures` returns the traffic statistics of the ingress. */
+/** The handlers by endpoint name. */
 const HANDLERS: {
   readonly [Name in AgentEndpoint]: Name extends EndpointWith<"json">
     ? JsonHandler<RequestOf<Name>, AgentResponse<Name>>
@@ -87,7 +87,7 @@ const HANDLERS: {
   },
   state: { format: "json", handle: ({ core }) => debugState(core) },
   peers: { format: "json", isLong: true, handle: ({ core }, { query }) => measurePeers(core, query) },
-  ingressFigures: { format: "json", handle: ({ ingress }) => ingress.trafficStats() },
+  trafficStats: { format: "json", handle: ({ ingress }) => ingress.trafficStats() },
   usage: { format: "json", handle: readUsage },
   hostCommand: { format: "json", isLong: true, handle: (_context, { bytes }) => runHostCommand(bytes) },
   hostStream: { format: "frames", handle: (_context, { query }, socket, head) => serveHostStream(query, socket, head) },

@@ -16,8 +16,8 @@ import type { PlanInput, ObservedContainer, TaskRun } from "./types.ts";
 const EXTERNAL_STOP_EXIT_CODES: ReadonlySet<number> = new Set([0, 137, 143, 255]);
 
 /**
- * Ends the attempt of an exited container. `run.condemned` holds the failure reason if the agent itself stopped the
- * container. `run.unleased` is set if the agent stopped it because the task's lease expired.
+ * Ends the attempt of an exited container. `run.failureReason` holds the failure reason if the agent itself stopped the
+ * container. `run.isLeaseExpired` is set if the agent stopped it because the task's lease expired.
  */
 export function endAttemptOnExit(
   input: PlanInput,
@@ -33,9 +33,9 @@ export function endAttemptOnExit(
     ...(lastOutput === "" ? {} : { lastOutput }),
   };
   const stopReason =
-    run.condemned ?? (run.unleased === undefined ? undefined : leaseExpiredReason(assignment.leaseMs ?? 0));
+    run.failureReason ?? (run.isLeaseExpired === undefined ? undefined : leaseExpiredReason(assignment.leaseMs ?? 0));
   if (stopReason !== undefined) {
-    const interrupted = run.condemned === undefined;
+    const interrupted = run.failureReason === undefined;
     return endAttempt(run, assignment, { state: "failed", reason: stopReason, interrupted, changes }, input.nowMs);
   }
   const rebooted = run.bootId !== input.bootId;

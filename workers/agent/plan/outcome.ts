@@ -1,5 +1,5 @@
-// Applies the outcome of a Docker operation to a task's run record (its stored status). A failed outcome has its error
-// kind in `fault`. If Docker was unreachable, nothing changes and the operation is planned again. Has no side effects.
+// Applies the outcome of a Docker operation to a task's run record (its stored status). If Docker was unreachable,
+// nothing changes and the operation is planned again. Has no side effects.
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { startFailureReason } from "./reasons.ts";
@@ -29,20 +29,20 @@ export function applyOutcome(
     return operation.kind === "create" && outcome.containerId !== undefined
       ? advance(run, "ready", context.nowMs, { containerId: outcome.containerId })
       : run;
-  if (outcome.fault === "unreachable") return run;
+  if (outcome.errorKind === "unreachable") return run;
   if (operation.kind === "postStart")
-    return isCurrentPostStart && outcome.fault !== "ended" ? markStartFailed(run, outcome.reason) : run;
+    return isCurrentPostStart && outcome.errorKind !== "ended" ? markStartFailed(run, outcome.reason) : run;
   if (operation.kind !== "create" && operation.kind !== "start") return run;
   // The image was removed after it was inspected. It is pulled again and the attempt continues.
-  if (operation.kind === "create" && outcome.fault === "image_not_found") return run;
+  if (operation.kind === "create" && outcome.errorKind === "image_not_found") return run;
   // The container was removed between create and start. The next planning pass detects that.
-  if (operation.kind === "start" && outcome.fault === "not_found" && /no such container/i.test(outcome.reason))
+  if (operation.kind === "start" && outcome.errorKind === "not_found" && /no such container/i.test(outcome.reason))
     return run;
   // The container may be running, so a new attempt could leave two containers running. It is inspected before the start
   // is retried.
-  if (operation.kind === "start" && outcome.fault === "timeout")
+  if (operation.kind === "start" && outcome.errorKind === "timeout")
     return advance(run, "starting", context.nowMs, { reason: outcome.reason });
-  const reason = startFailureReason(outcome.fault, outcome.reason, assignment, context.nodeName, context.portOwner);
+  const reason = startFailureReason(outcome.errorKind, outcome.reason, assignment, context.nodeName, context.portOwner);
   return endAttempt(
     run,
     assignment,
@@ -62,14 +62,17 @@ export function imageAfterFailure(
   nodeName: string,
   nowMs: number,
 ): ImageFact | undefined {
-  if (outcome.fault === "unreachable") return undefined;
-  if (previousFact?.kind === "present" && (outcome.fault === "registry_unreachable" || outcome.fault === "timeout"))
+  if (outcome.errorKind === "unreachable") return undefined;
+  if (
+    previousFact?.kind === "present" &&
+    (outcome.errorKind === "registry_unreachable" || outcome.errorKind === "timeout")
+  )
     return { ...previousFact, pulledAtMs: nowMs };
   return { kind: "failed", reason: pullFailureReason(image, outcome, nodeName), atMs: nowMs };
 }
 
 function pullFailureReason(image: string, outcome: Extract<Outcome, { ok: false }>, nodeName: string): string {
-  switch (outcome.fault) {
+  switch (outcome.errorKind) {
     case "image_not_found":
       if (image.includes("@"))
         return `image ${image} was not found: its registry may have deleted this digest. Push it again, or deploy the tag's current image with davit deploy --pull`;

@@ -24,7 +24,7 @@ export type DrainPlan =
     };
 
 /**
- * Plans the draining before a task's container is stopped. It is skipped if `run.condemned` is set, which means that
+ * Plans the draining before a task's container is stopped. It is skipped if `run.failureReason` is set, which means that
  * the container is being stopped because it failed.
  */
 export function planDrain(
@@ -34,7 +34,7 @@ export function planDrain(
   container: ObservedContainer,
 ): DrainPlan {
   const drainMs = assignment.drainMs ?? 0;
-  if (drainMs === 0 || !input.canCountConnections || container.state !== "running" || run.condemned !== undefined)
+  if (drainMs === 0 || !input.canCountConnections || container.state !== "running" || run.failureReason !== undefined)
     return { kind: "done" };
   const { nowMs } = input;
   // A wall clock that was set back must not extend the drain time.

@@ -56,7 +56,7 @@ export function leaseExpiredReason(leaseMs: number): string {
 }
 
 /**
- * `run.unleased` means that the container is being stopped because its lease expired. Clears that flag if the lease was
+ * `run.isLeaseExpired` means that the container is being stopped because its lease expired. Clears that flag if the lease was
  * renewed before the stop began. A later exit then counts as an ordinary exit of the task.
  */
 export function afterLeaseRenewal(
@@ -65,8 +65,8 @@ export function afterLeaseRenewal(
   run: TaskRun | undefined,
   containers: readonly ObservedContainer[],
 ): TaskRun | undefined {
-  if (run?.unleased === undefined || input.leaseLeftMs(leaseMs) <= 0) return run;
+  if (run?.isLeaseExpired === undefined || input.leaseLeftMs(leaseMs) <= 0) return run;
   if (!containers.some((container) => isUp(container) && !input.stoppingContainerIds.has(container.id))) return run;
-  const { unleased: _unleased, ...rest } = run;
+  const { isLeaseExpired: _unleased, ...rest } = run;
   return rest;
 }

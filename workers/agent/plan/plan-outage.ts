@@ -40,11 +40,11 @@ export function planOutage({ tasks, runs, verdicts, liveContainers }: OutageInpu
 }
 
 /**
- * Applies a probe's result to the run record. `run.condemned`, if set, is the failure for which the container is
+ * Applies a probe's result to the run record. `run.failureReason`, if set, is the failure for which the container is
  * already being stopped. `verdict.answer` is the output of the failed probe.
  */
 function applyHealthVerdict(run: TaskRun, verdict: HealthVerdict | undefined): TaskRun {
-  if (run.condemned !== undefined) return markDown(run, "unhealthy", run.condemned);
+  if (run.failureReason !== undefined) return markDown(run, "unhealthy", run.failureReason);
   if (verdict === undefined) return run;
   if (!verdict.healthy) return markDown(run, "unhealthy", `unhealthy: ${verdict.answer}`);
   if (run.status.healthy === true) return run;
@@ -55,11 +55,11 @@ function applyHealthVerdict(run: TaskRun, verdict: HealthVerdict | undefined): T
 function markDown(run: TaskRun, outage: NonNullable<TaskStatus["outage"]>, reason: string): TaskRun {
   if (run.status.outage === outage) return run;
   const { healthy: _, ...status } = run.status;
-  return { ...run, status: { ...(run.condemned === undefined ? status : run.status), outage, reason } };
+  return { ...run, status: { ...(run.failureReason === undefined ? status : run.status), outage, reason } };
 }
 
 /** Returns the run record without the status that was set during an outage. */
 export function withoutOutage(run: TaskRun): TaskRun {
   const { outage, ...status } = run.status;
-  return outage === undefined ? run : { ...run, status: { ...status, reason: run.condemned ?? "" } };
+  return outage === undefined ? run : { ...run, status: { ...status, reason: run.failureReason ?? "" } };
 }

@@ -86,7 +86,7 @@ function prepareBridge(input: PlanInput): Preparation {
         wakeAtMs: bridge.atMs + BRIDGE_RETRY_MS,
       };
     case "present":
-      if (bridge.subnet === node.subnet && (bridge.fault === undefined || isMismatchTolerated(bridge)))
+      if (bridge.subnet === node.subnet && (bridge.mismatch === undefined || isMismatchTolerated(bridge)))
         return { kind: "ready" };
       if (bridge.containers === 0)
         return needsOperation({ kind: "removeBridge", pool: "change", subject, subnet: bridge.subnet });
@@ -96,7 +96,7 @@ function prepareBridge(input: PlanInput): Preparation {
         kind: "waiting",
         reason:
           bridge.subnet === node.subnet
-            ? `network ${BRIDGE} on ${node.nodeName} was not created for a mesh (${bridge.fault?.reason}), and has ${bridge.containers} containers: once none is on it, it is recreated (davit node drain ${node.nodeName})`
+            ? `network ${BRIDGE} on ${node.nodeName} was not created for a mesh (${bridge.mismatch?.reason}), and has ${bridge.containers} containers: once none is on it, it is recreated (davit node drain ${node.nodeName})`
             : `network ${BRIDGE} on ${node.nodeName} has ${bridge.subnet} instead of ${node.subnet}, and ${bridge.containers} containers: remove them and the network`,
         wakeAtMs: bridge.atMs + BRIDGE_RETRY_MS,
       };
@@ -104,17 +104,17 @@ function prepareBridge(input: PlanInput): Preparation {
 }
 
 /**
- * Whether a bridge with the wrong options (`fault`) may stay in use. After a Docker upgrade, containers remain on the
- * old bridge. A tolerable mismatch is accepted until they are gone, and the bridge is then recreated.
+ * Whether a bridge with the wrong options may stay in use. After a Docker upgrade, containers remain on the old bridge.
+ * A tolerable mismatch is accepted until they are gone, and the bridge is then recreated.
  */
 function isMismatchTolerated({
-  fault,
+  mismatch,
   containers,
 }: {
-  readonly fault?: BridgeMismatch;
+  readonly mismatch?: BridgeMismatch;
   readonly containers: number;
 }): boolean {
-  return fault?.isTolerable === true && containers > 0;
+  return mismatch?.isTolerable === true && containers > 0;
 }
 
 /**

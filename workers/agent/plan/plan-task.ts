@@ -1,7 +1,7 @@
 // Plans one task: updates its run record (its stored status) from the state of its containers, and returns its next
 // operation. The first rule that applies decides. While an operation for the task is in progress, only a stop on lease
-// expiry is planned. In the run record, `unleased` means that the container is being stopped because its lease expired,
-// and `condemned` is the failure for which it is being stopped. Has no side effects.
+// expiry is planned. In the run record, `isLeaseExpired` means that the container is being stopped because its lease expired,
+// and `failureReason` is the failure for which it is being stopped. Has no side effects.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
@@ -60,7 +60,7 @@ export function planTask(
   if (operations.length > 0) {
     const previousRun = run ?? initialRun(input, assignment.taskId, containers);
     return {
-      run: previousRun.unleased === true ? previousRun : { ...previousRun, unleased: true },
+      run: previousRun.isLeaseExpired === true ? previousRun : { ...previousRun, isLeaseExpired: true },
       operations,
       settled: false,
     };
@@ -321,10 +321,10 @@ function planRunningContainer(
     startedAtMs: container.startedAtMs ?? previousRun.status.startedAtMs ?? input.nowMs,
   };
   const isNew = previousRun.status.state !== "running";
-  if (previousRun.condemned !== undefined) {
+  if (previousRun.failureReason !== undefined) {
     return {
       run: previousRun,
-      operations: [stop(assignment.taskId, container, previousRun.condemned, assignment.container)],
+      operations: [stop(assignment.taskId, container, previousRun.failureReason, assignment.container)],
       settled: false,
     };
   }

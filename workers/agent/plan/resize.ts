@@ -68,7 +68,8 @@ export function afterResize(
     const { unresizedTo: __, ...status } = rest.status;
     return advance({ ...rest, status, limits: key }, run.status.state, nowMs, { limitsOf: operation.version });
   }
-  if (outcome.fault === "unreachable" || outcome.fault === "timeout" || outcome.fault === "not_found") return run;
+  if (outcome.errorKind === "unreachable" || outcome.errorKind === "timeout" || outcome.errorKind === "not_found")
+    return run;
   const reason = `its limits could not be changed in place: ${outcome.reason}`;
   return advance({ ...run, limits: operation.previousLimits, refusedLimits: key }, run.status.state, nowMs, {
     unresizedTo: operation.version,

@@ -23,17 +23,18 @@ export type EndedAttempt = {
 };
 
 export type RetryDecision =
-  | { readonly retryAtMs: number; readonly streak: number }
+  | { readonly retryAtMs: number; readonly quickExits: number }
   | { readonly exhausted: true; readonly reason: string };
 
 /**
- * Decides whether and when an ended attempt is retried. `streak` counts consecutive short attempts, and `exhausted`
+ * Decides whether and when an ended attempt is retried. `quickExits` counts consecutive short attempts, and `exhausted`
  * means that no attempt follows.
  */
 export function decideRetry(run: TaskRun, attempt: EndedAttempt): RetryDecision {
   const { policy, nowMs } = attempt;
   if (attempt.succeeded && (attempt.isJob || policy.condition === "on-failure")) return { exhausted: true, reason: "" };
-  if (attempt.interrupted && !(attempt.isJob && policy.condition === "none")) return { retryAtMs: nowMs, streak: 0 };
+  if (attempt.interrupted && !(attempt.isJob && policy.condition === "none"))
+    return { retryAtMs: nowMs, quickExits: 0 };
   if (policy.condition === "none") return { exhausted: true, reason: "restart condition is none" };
   const recentRetries =
     policy.windowMs === 0 ? run.retriedAtMs : run.retriedAtMs.filter((at) => at > nowMs - policy.windowMs);
@@ -41,11 +42,11 @@ export function decideRetry(run: TaskRun, attempt: EndedAttempt): RetryDecision 
     return { exhausted: true, reason: `no attempts left: it was restarted ${policy.maxAttempts} times` };
   }
   const wasStable = run.status.startedAtMs !== undefined && nowMs - run.status.startedAtMs >= STABLE_RUN_MS;
-  const streak = wasStable ? 1 : run.streak + 1;
-  return { retryAtMs: nowMs + retryDelayMs(policy.delayMs, streak), streak };
+  const quickExits = wasStable ? 1 : run.quickExits + 1;
+  return { retryAtMs: nowMs + retryDelayMs(policy.delayMs, quickExits), quickExits };
 }
 
-/** Returns the delay before the next attempt, after `streak` consecutive short attempts (1 or more). */
-export function retryDelayMs(firstDelayMs: number, streak: number): number {
-  return backoffMs(Math.max(firstDelayMs, streak > 1 ? RETRY_DELAY_MIN_MS : 0), streak);
+/** Returns the delay before the next attempt, after `quickExits` consecutive short attempts (1 or more). */
+export function retryDelayMs(firstDelayMs: number, quickExits: number): number {
+  return backoffMs(Math.max(firstDelayMs, quickExits > 1 ? RETRY_DELAY_MIN_MS : 0), quickExits);
 }

@@ -31,9 +31,9 @@ export function remove(taskId: TaskId, container: ObservedContainer, reason: str
   return { kind: "remove", pool: "change", subject: taskSubject(taskId), taskId, containerId: container.id, reason };
 }
 
-/** Reads the exit details and last log lines of an exited container. The operation's kind is "examine". */
+/** Reads the exit details and last log lines of an exited container. */
 export function collectExitInfo(taskId: TaskId, container: ObservedContainer): Operation {
-  return { kind: "examine", pool: "inspect", subject: taskSubject(taskId), taskId, containerId: container.id };
+  return { kind: "readExitInfo", pool: "inspect", subject: taskSubject(taskId), taskId, containerId: container.id };
 }
 
 export function start(taskId: TaskId, container: ObservedContainer, isRetry: boolean): Operation {

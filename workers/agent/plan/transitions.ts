@@ -1,6 +1,6 @@
 // Defines the state transitions of a task's run record (its stored status). Within an attempt (one run of its
-// container), the state only moves forward. A new attempt starts over with a higher number. In the record, `condemned`
-// is the failure for which the container must be stopped, `streak` counts consecutive short attempts, and `exhausted`
+// container), the state only moves forward. A new attempt starts over with a higher number. In the record, `failureReason`
+// is the failure for which the container must be stopped, `quickExits` counts consecutive short attempts, and `exhausted`
 // means that no attempt follows. Has no side effects.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
@@ -27,7 +27,7 @@ export function firstRun(taskId: TaskId, bootId: string, nowMs: number): TaskRun
     reason: "",
     exhausted: false,
   };
-  return { status, bootId, attemptAtMs: nowMs, streak: 0, retriedAtMs: [] };
+  return { status, bootId, attemptAtMs: nowMs, quickExits: 0, retriedAtMs: [] };
 }
 
 /** Returns the run record for the attempt that follows an ended attempt. */
@@ -41,8 +41,8 @@ export function nextAttempt(run: TaskRun, bootId: string, nowMs: number): TaskRu
     exhausted: false,
     ...(run.status.interrupted === undefined ? {} : { interrupted: run.status.interrupted }),
   };
-  const retriedAtMs = run.streak === 0 ? run.retriedAtMs : [...run.retriedAtMs, nowMs].slice(-MAX_RETRIES_KEPT);
-  return { status, bootId, attemptAtMs: nowMs, streak: run.streak, retriedAtMs };
+  const retriedAtMs = run.quickExits === 0 ? run.retriedAtMs : [...run.retriedAtMs, nowMs].slice(-MAX_RETRIES_KEPT);
+  return { status, bootId, attemptAtMs: nowMs, quickExits: run.quickExits, retriedAtMs };
 }
 
 /**
@@ -69,7 +69,7 @@ export type AttemptEnd = {
 
 /**
  * Ends an attempt and records whether and when it is retried. Clears the fields that apply only to a running attempt,
- * such as `unleased` (being stopped because the lease expired).
+ * such as `isLeaseExpired` (being stopped because the lease expired).
  */
 export function endAttempt(run: TaskRun, assignment: TaskAssignment, end: AttemptEnd, nowMs: number): TaskRun {
   const succeeded = end.state === "complete";
@@ -81,10 +81,10 @@ export function endAttempt(run: TaskRun, assignment: TaskAssignment, end: Attemp
     nowMs,
   });
   const {
-    condemned: _condemned,
+    failureReason: _condemned,
     retryAtMs: _retryAtMs,
     postStarted: _postStarted,
-    unleased: _unleased,
+    isLeaseExpired: _unleased,
     ...rest
   } = advance(run, end.state, nowMs, {
     ...end.changes,
@@ -96,7 +96,7 @@ export function endAttempt(run: TaskRun, assignment: TaskAssignment, end: Attemp
     const reason = [end.reason, decision.reason].filter((part) => part !== "").join("; ");
     return { ...rest, status: { ...status, exhausted: true, reason } };
   }
-  return { ...rest, status, streak: decision.streak, retryAtMs: decision.retryAtMs };
+  return { ...rest, status, quickExits: decision.quickExits, retryAtMs: decision.retryAtMs };
 }
 
 /**
@@ -104,7 +104,7 @@ export function endAttempt(run: TaskRun, assignment: TaskAssignment, end: Attemp
  * container.
  */
 export function markStartFailed(run: TaskRun, reason: string): TaskRun {
-  return { ...run, condemned: reason, status: { ...run.status, reason } };
+  return { ...run, failureReason: reason, status: { ...run.status, reason } };
 }
 
 /**
@@ -112,5 +112,5 @@ export function markStartFailed(run: TaskRun, reason: string): TaskRun {
  * container.
  */
 export function markFailed(run: TaskRun, reason: string, probeOutput: string): TaskRun {
-  return { ...run, condemned: reason, status: { ...run.status, healthy: false, reason, probeAnswer: probeOutput } };
+  return { ...run, failureReason: reason, status: { ...run.status, healthy: false, reason, probeAnswer: probeOutput } };
 }

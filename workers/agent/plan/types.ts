@@ -30,7 +30,7 @@ export type TaskRun = {
   /** The wall clock time at which this attempt started. */
   readonly attemptAtMs: number;
   /** The number of consecutive attempts that ended quickly. The backoff doubles with each. */
-  readonly streak: number;
+  readonly quickExits: number;
   /** The times of the retries that count against the restart policy. At most MAX_RETRIES_KEPT are kept. */
   readonly retriedAtMs: readonly number[];
   /** When the next attempt is due. Set only on an ended attempt that will be retried. */
@@ -47,12 +47,12 @@ export type TaskRun = {
   /** The wall clock time at which the task started to drain its connections for a shutdown. */
   readonly drainSinceMs?: number;
   /** If set, the container is being stopped for this reason, and the attempt then counts as failed. */
-  readonly condemned?: string;
+  readonly failureReason?: string;
   /**
    * The container is being stopped because the task's lease has expired. That is not a failure, and the task restarts
    * when the lease is renewed.
    */
-  readonly unleased?: true;
+  readonly isLeaseExpired?: true;
   /** When the agent first saw the container paused. Absent while it is not paused. */
   readonly pausedAtMs?: number;
 };
@@ -108,7 +108,7 @@ export type BridgeFact =
       readonly subnet: string;
       readonly containers: number;
       /** The option mismatch that blocks traffic between nodes, if any. */
-      readonly fault?: BridgeMismatch;
+      readonly mismatch?: BridgeMismatch;
       readonly atMs: number;
     }
   | { readonly kind: "failed"; readonly reason: string; readonly atMs: number };
@@ -172,8 +172,7 @@ export type PlanInput = {
 
 /**
  * An action for the agent to execute. `subject` names the resource that it acts on; at most one operation per subject
- * runs at a time. Each `pool` has its own concurrency limit; the pool `change` is for quick changes. "examine" reads
- * the exit details of a container.
+ * runs at a time. Each `pool` has its own concurrency limit; the pool `change` is for quick changes.
  */
 export type Operation = { readonly subject: string; readonly taskId?: TaskId } & (
   | { readonly kind: "inspectBridge"; readonly pool: "inspect" }
@@ -224,7 +223,7 @@ export type Operation = { readonly subject: string; readonly taskId?: TaskId } &
       readonly memorySwapBytes?: number;
     }
   | { readonly kind: "countConnections"; readonly pool: "inspect"; readonly taskId: TaskId; readonly address: string }
-  | { readonly kind: "examine"; readonly pool: "inspect"; readonly taskId: TaskId; readonly containerId: string }
+  | { readonly kind: "readExitInfo"; readonly pool: "inspect"; readonly taskId: TaskId; readonly containerId: string }
   | {
       readonly kind: "stop";
       readonly pool: "stop";
@@ -238,7 +237,7 @@ export type Operation = { readonly subject: string; readonly taskId?: TaskId } &
 );
 export type Pool = Operation["pool"];
 
-/** The result of an operation. On failure, `fault` is the error kind. */
+/** The result of an operation. */
 export type Outcome =
   | {
       readonly ok: true;
@@ -248,7 +247,7 @@ export type Outcome =
       readonly volume?: VolumeFact;
       readonly bridge?: BridgeFact;
     }
-  | { readonly ok: false; readonly fault: string; readonly reason: string };
+  | { readonly ok: false; readonly errorKind: string; readonly reason: string };
 
 /**
  * Checks whether a container listens on its ports. It reads the kernel's socket table for the network namespace of
@@ -309,7 +308,7 @@ export function describeOperation(operation: Operation): string {
       return `change the limits of container ${operation.containerId.slice(0, 12)}`;
     case "countConnections":
       return `count connections to ${operation.address}`;
-    case "examine":
+    case "readExitInfo":
       return `read the exit details of container ${operation.containerId.slice(0, 12)}`;
     case "stop":
       return `stop container ${operation.containerId.slice(0, 12)}: ${operation.reason}`;

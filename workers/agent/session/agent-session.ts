@@ -1,8 +1,6 @@
 // Implements the agent's side of one session with a coordinator: the handshake, heartbeats and lease renewals, incoming
 // assignments and outgoing task statuses. State that outlives a session (lease, epoch, assignments) is in
-// SessionShared. A newer session closes the older session. In the protocol, "beat" is a heartbeat, "grant" a lease
-// renewal, "work" the assignments, "observe" a status report, and "leaving" announces a host shutdown. "held" is the
-// state that the agent has stored: `tellsHeld` says that it can report that state, and "askHeld" requests it.
+// SessionShared. A newer session closes the older session.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { type Epoch, HEARTBEAT_INTERVAL_MS } from "../../../src/core/model/lease.ts";
@@ -65,7 +63,7 @@ export class AgentSession implements OpenSession {
       nodeId: shared.nodeId,
       nonce: this.#nonce,
       knownKeys: shared.issuerKeys.ids,
-      tellsHeld: true,
+      canReportStoredState: true,
     });
   }
 
@@ -129,7 +127,7 @@ export class AgentSession implements OpenSession {
    */
   #receive(frame: CoordinatorFrame): void {
     if (this.#isClosed) return;
-    if (frame.type === "grant") return this.#handleLeaseRenewal(frame);
+    if (frame.type === "leaseRenewal") return this.#handleLeaseRenewal(frame);
     this.#frameQueue = this.#frameQueue
       .then(() => this.#handleFrame(frame))
       .catch((error: unknown) => this.close(reasonOf(error)));
@@ -140,18 +138,18 @@ export class AgentSession implements OpenSession {
     switch (frame.type) {
       case "open":
         return this.#open(frame);
-      case "askHeld":
+      case "storedStateRequest":
         return this.#sendStateReport(frame);
-      case "work":
+      case "assignments":
         return this.#handleAssignments(frame.delta);
       case "routes":
         return this.#handleRoutes(frame);
       case "config":
-      case "noConfig":
+      case "configUnavailable":
         return this.#configs.handleFrame(frame);
       case "keptImages":
         return this.#shared.onKeptImages(frame.images);
-      case "moving":
+      case "shutdownProgress":
         return this.#shared.onTasksMoving(frame.tasks);
       case "bye":
         return this.close(`the coordinator closed the connection: ${frame.message}`);
@@ -203,13 +201,13 @@ export class AgentSession implements OpenSession {
     this.#stream.send({
       type: "welcome",
       token,
-      ...(assignments.position === undefined ? {} : { held: assignments.position }),
-      heldHashes: assignments.hashes,
-      ...(routes.position === undefined ? {} : { routes: { held: routes.position, hashes: routes.hashes } }),
+      ...(assignments.position === undefined ? {} : { assignmentsVersion: assignments.position }),
+      assignmentHashes: assignments.hashes,
+      ...(routes.position === undefined ? {} : { routes: { version: routes.position, hashes: routes.hashes } }),
       node,
       tasks: shared.statuses(),
     });
-    if (shared.isShuttingDown) this.#stream.send({ type: "leaving" });
+    if (shared.isShuttingDown) this.#stream.send({ type: "shuttingDown" });
     this.observe([], shared.removedTaskIds());
     shared.sendProgress();
     this.#heartbeat();
@@ -218,7 +216,7 @@ export class AgentSession implements OpenSession {
   #heartbeat(): void {
     if (this.#isClosed) return;
     const seq = this.#shared.lease.recordHeartbeat();
-    this.#stream.send({ type: "beat", seq });
+    this.#stream.send({ type: "heartbeat", seq });
     this.#heartbeatTimer = this.#shared.clock.after(HEARTBEAT_INTERVAL_MS, () => this.#heartbeat());
   }
 
@@ -226,7 +224,12 @@ export class AgentSession implements OpenSession {
     const epoch = this.#epoch;
     if (!this.#isOpen || epoch === undefined || renewal.epoch !== epoch.epoch || renewal.nonce !== epoch.nonce) return;
     this.#shared.issuerTime.sync(renewal.issuerTimeMs);
-    this.#shared.lease.renew(renewal.seq, renewal.leaseMs, renewal.work, this.#shared.assignments.position);
+    this.#shared.lease.renew(
+      renewal.seq,
+      renewal.leaseMs,
+      renewal.assignmentsVersion,
+      this.#shared.assignments.position,
+    );
   }
 
   async #handleAssignments(delta: AssignmentsDelta): Promise<void> {
@@ -256,7 +259,7 @@ export class AgentSession implements OpenSession {
       case "stale":
         return this.#shared.log.warn("stale routes ignored", { epoch: delta.epoch, generation: delta.generation });
       case "resync":
-        if (!this.#isClosed) this.#stream.send({ type: "resync", of: "routes" });
+        if (!this.#isClosed) this.#stream.send({ type: "resync", document: "routes" });
     }
   }
 
@@ -264,7 +267,11 @@ export class AgentSession implements OpenSession {
     this.#batchTimer = undefined;
     this.#flushedAtMs = this.#shared.clock.bootMs();
     if (this.#changedStatuses.size === 0 && this.#removedTaskIds.size === 0) return;
-    this.#stream.send({ type: "observe", tasks: [...this.#changedStatuses.values()], gone: [...this.#removedTaskIds] });
+    this.#stream.send({
+      type: "taskStatus",
+      tasks: [...this.#changedStatuses.values()],
+      removedTaskIds: [...this.#removedTaskIds],
+    });
     this.#changedStatuses.clear();
     this.#removedTaskIds.clear();
   }

@@ -1,7 +1,7 @@
-// Delays a host shutdown while the coordinator moves the node's tasks to other nodes. A "leaving" frame asks it to do
+// Delays a host shutdown while the coordinator moves the node's tasks to other nodes. A "shuttingDown" frame asks it to do
 // so. The wait ends when the tasks have moved, when the coordinator is unreachable, or after a timeout.
 
-import type { LeavingFrame } from "../../../src/core/protocol/frames.ts";
+import type { ShuttingDownFrame } from "../../../src/core/protocol/frames.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 
 /** The timeout for the first response. A coordinator that takes longer is too old for this feature, or hangs. */
@@ -22,7 +22,7 @@ const POLL_INTERVAL_MS = 1_000;
 
 export type HostShutdownInput = {
   readonly clock: Clock;
-  readonly sendFrame: (frame: LeavingFrame) => void;
+  readonly sendFrame: (frame: ShuttingDownFrame) => void;
   readonly isConnected: () => boolean;
   /** Returns whether the node's lease is valid. A session can look open even though the link is down. */
   readonly hasLease: () => boolean;
@@ -38,7 +38,7 @@ export class HostShutdown {
   constructor(input: HostShutdownInput) {
     this.#input = input;
     this.#startedMs = input.clock.bootMs();
-    input.sendFrame({ type: "leaving" });
+    input.sendFrame({ type: "shuttingDown" });
     this.#poll();
   }
 

@@ -17,14 +17,13 @@ export interface OpenSession {
   /** Reports changed and removed tasks. */
   observe(statuses: readonly TaskStatus[], removed: readonly string[]): void;
   /**
-   * Sends a report frame to the coordinator. "node" has the node's facts, "measured" its metrics, and "applied" the
-   * versions that it has applied. "called" reports traffic to scale-to-zero services, and "leaving" announces a host
-   * shutdown.
+   * Sends a report frame to the coordinator. "node" has the node's facts, "metrics" its metrics, and "applied" the
+   * versions that it has applied.
    */
   sendFrame(
     frame: Extract<
       AgentFrame,
-      { readonly type: "node" | "measured" | "applied" | "called" | "leaving" | "wantKeptImages" }
+      { readonly type: "node" | "metrics" | "applied" | "activity" | "shuttingDown" | "keptImagesRequest" }
     >,
   ): void;
   /**
@@ -70,7 +69,7 @@ export interface SessionShared {
   onRoutesReceived(): void;
   /** Called during a host shutdown, with the number of tasks that are still moving to other nodes. */
   onTasksMoving(tasks: number): void;
-  /** Called with the coordinator's answer to "wantKeptImages". */
+  /** Called with the coordinator's answer to "keptImagesRequest". */
   onKeptImages(images: readonly string[]): void;
   /** Sends the received and applied versions, if there are any. */
   sendProgress(): void;

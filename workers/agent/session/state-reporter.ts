@@ -1,10 +1,11 @@
-// Reports this node's stored state (called "held" in the protocol) to a coordinator that is being restored from a
-// backup. The report contains the containers' environment variables, so it requires a token signed with the cluster's
-// key. The challenge in the token prevents a replay.
+// Reports this node's stored state to a coordinator that is being restored from a backup. The report contains the
+// containers' environment variables, so it requires a token signed with the cluster's key. The challenge in the token
+// prevents a replay.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
 import type { NodeStateReport } from "../../../src/core/model/node-state-report.ts";
 import { STORED_STATE_PART_CHARS, type StoredStatePart } from "../../../src/core/protocol/frames.ts";
+import { STATE_REPORT_NAMES } from "../../../src/core/protocol/wire-names.ts";
 import type { SessionShared } from "./shared.ts";
 
 /** The kinds of route sections that are omitted, because they contain private keys or ACME challenge responses. */
@@ -29,9 +30,9 @@ export class StateReporter {
     const { verifier, nodeId } = this.#shared;
     const claims = await verifier.verify(token);
     checkClaims(claims, { audience: nodeId, scope: "agent:held", challenge: this.#nonce });
-    this.#reportJson ??= JSON.stringify(await buildReport(this.#shared));
+    this.#reportJson ??= JSON.stringify(STATE_REPORT_NAMES.toSerialized(await buildReport(this.#shared)));
     return {
-      type: "held",
+      type: "storedState",
       offset,
       length: this.#reportJson.length,
       data: this.#reportJson.slice(offset, offset + STORED_STATE_PART_CHARS),
@@ -39,22 +40,19 @@ export class StateReporter {
   }
 }
 
-/**
- * Builds the report. `chain` lists the epochs (coordinator starts) that this node has seen. `isDriven` means that a
- * coordinator is connected, and `copies` lists the backups of the coordinator's state on this node.
- */
+/** Builds the report. `chain` lists the epochs (coordinator starts) that this node has seen. */
 async function buildReport(shared: SessionShared): Promise<NodeStateReport> {
   const { assignments, routes, epochs, lease } = shared;
   return {
     chain: await epochs.chain(),
     // The lease must also be valid (`isHeld`), because a connection to a machine that has lost power looks open for a
     // long time.
-    isDriven: shared.isConnected && lease.isHeld,
+    hasCoordinator: shared.isConnected && lease.isHeld,
     tasks: [...assignments.tasks.values()],
     statuses: shared.statuses(),
     routes: Object.values(routes.sections)
       .map(({ content }) => content)
       .filter(({ kind }) => !SECRET_KINDS.has(kind)),
-    copies: await shared.listStateBackups(),
+    stateBackups: await shared.listStateBackups(),
   };
 }

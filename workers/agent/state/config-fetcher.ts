@@ -1,4 +1,4 @@
-// Fetches configs from the coordinator over the control stream in chunks. A "wantConfig" frame requests each chunk
+// Fetches configs from the coordinator over the control stream in chunks. A "configRequest" frame requests each chunk
 // after the previous chunk has arrived, so that large configs do not delay heartbeats and lease renewals. Configs are
 // fetched one at a time, because three queued chunks would make the coordinator close the stream. A fetcher belongs to
 // one session. When that session ends, all fetches fail.
@@ -46,7 +46,7 @@ export class ConfigFetcher {
   handleFrame(frame: ConfigPart | ConfigUnavailable): void {
     const fetch = this.#fetches.get(frame.config);
     if (fetch?.timer === undefined) return;
-    if (frame.type === "noConfig")
+    if (frame.type === "configUnavailable")
       return this.#fail(frame.config, "not_found", "the coordinator does not have it for this node");
     if (frame.offset !== fetch.text.length) return;
     fetch.text += frame.data;
@@ -55,7 +55,7 @@ export class ConfigFetcher {
     fetch.timer.cancel();
     if (fetch.text.length < frame.length) {
       fetch.timer = this.#startTimeout(frame.config);
-      return this.#send({ type: "wantConfig", config: frame.config, offset: fetch.text.length });
+      return this.#send({ type: "configRequest", config: frame.config, offset: fetch.text.length });
     }
     this.#fetches.delete(frame.config);
     fetch.resolve(Buffer.from(fetch.text, "base64"));
@@ -67,7 +67,7 @@ export class ConfigFetcher {
     if (first === undefined || first[1].timer !== undefined) return;
     const [config, fetch] = first;
     fetch.timer = this.#startTimeout(config);
-    this.#send({ type: "wantConfig", config, offset: 0 });
+    this.#send({ type: "configRequest", config, offset: 0 });
   }
 
   /** Fails all fetches because the session has ended. */

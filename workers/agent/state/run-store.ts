@@ -5,11 +5,17 @@
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
+import { createNameTranslator } from "../../../src/core/model/serialized-names.ts";
 import type { TaskRun } from "../plan/types.ts";
 import type { AgentDisk } from "./disk.ts";
 import { readState } from "./read-state.ts";
 
 const ATTEMPTS_FILE = "attempts.json";
+const STORED_NAMES = createNameTranslator<TaskRun>({
+  failureReason: "condemned",
+  isLeaseExpired: "unleased",
+  quickExits: "streak",
+});
 
 export class RunStore {
   readonly #disk: AgentDisk;
@@ -33,7 +39,9 @@ export class RunStore {
    * those tasks have not been checked since.
    */
   static async load(disk: AgentDisk, bootId: string): Promise<RunStore> {
-    const runs = ((await readState(disk, ATTEMPTS_FILE)) ?? []) as readonly TaskRun[];
+    const runs = (((await readState(disk, ATTEMPTS_FILE)) ?? []) as readonly unknown[]).map(
+      STORED_NAMES.fromSerialized,
+    );
     const loaded = runs.map((run) => (run.bootId === bootId ? run : withoutHealth(run)));
     return new RunStore(disk, new Map(loaded.map((run) => [run.status.id, run])));
   }
@@ -92,7 +100,7 @@ export class RunStore {
   #write(): Promise<void> {
     this.#isDirty = false;
     const snapshot = new Map(this.#runs);
-    const text = JSON.stringify([...snapshot.values()]);
+    const text = JSON.stringify([...snapshot.values()].map(STORED_NAMES.toSerialized));
     const writing = this.#disk.write(ATTEMPTS_FILE, text).then(
       () => {
         this.#writing = undefined;

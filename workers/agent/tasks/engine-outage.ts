@@ -75,6 +75,6 @@ export class EngineOutage {
 }
 
 function outageReason(error: unknown): string {
-  if (!(error instanceof EngineError) || error.fault === "unreachable") return "Docker does not answer";
-  return error.fault === "timeout" ? "Docker does not answer in time" : `Docker does not work (${reasonOf(error)})`;
+  if (!(error instanceof EngineError) || error.kind === "unreachable") return "Docker does not answer";
+  return error.kind === "timeout" ? "Docker does not answer in time" : `Docker does not work (${reasonOf(error)})`;
 }

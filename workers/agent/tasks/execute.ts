@@ -50,19 +50,19 @@ export type ExecuteContext = {
 };
 
 /**
- * Runs the operation and never rejects: a failed outcome has its error kind in `fault`. The cached containers in `view`
- * are updated before the outcome is returned.
+ * Runs the operation and never rejects: a failure is returned as an outcome. The cached containers in `view` are
+ * updated before the outcome is returned.
  */
 export async function execute(context: ExecuteContext, operation: Operation): Promise<Outcome> {
   try {
     return await dispatch(context, operation);
   } catch (error) {
-    return { ok: false, fault: errorKindOf(error), reason: reasonOf(error) };
+    return { ok: false, errorKind: errorKindOf(error), reason: reasonOf(error) };
   }
 }
 
 function errorKindOf(error: unknown): string {
-  if (error instanceof EngineError) return error.fault;
+  if (error instanceof EngineError) return error.kind;
   return error instanceof DavitError ? error.code : "failed";
 }
 
@@ -108,7 +108,7 @@ async function runOnBridge(
       if (network === undefined) return { ok: true, bridge: { kind: "missing" } };
       const { subnet, members, options } = network;
       const mismatch = findBridgeMismatch(options, await containerNetwork.bridgeOptions(BRIDGE));
-      const mismatchField = mismatch === undefined ? {} : { fault: mismatch };
+      const mismatchField = mismatch === undefined ? {} : { mismatch: mismatch };
       return {
         ok: true,
         bridge: { kind: "present", subnet, containers: members.length, ...mismatchField, atMs: clock.nowMs() },
@@ -149,7 +149,7 @@ async function runOnVolume(
 
 async function runOnContainer(
   context: ExecuteContext,
-  operation: OperationOf<"create" | "start" | "resize" | "examine" | "stop" | "remove">,
+  operation: OperationOf<"create" | "start" | "resize" | "readExitInfo" | "stop" | "remove">,
 ): Promise<Outcome> {
   const { engine, view, flush, mayStart } = context;
   switch (operation.kind) {
@@ -178,7 +178,7 @@ async function runOnContainer(
       await flush();
       await engine.updateContainer(operation.containerId, operation.resources, operation.memorySwapBytes);
       return { ok: true };
-    case "examine":
+    case "readExitInfo":
       await collectExitInfo(context, operation.containerId);
       return { ok: true };
     case "stop":
@@ -246,7 +246,7 @@ async function postStart(
   } catch (error) {
     await view.inspect(containerId);
     if (view.container(containerId)?.state === "running") throw error;
-    return { ok: false, fault: "ended", reason: reasonOf(error) };
+    return { ok: false, errorKind: "ended", reason: reasonOf(error) };
   }
 }
 
@@ -264,12 +264,12 @@ async function stop(context: ExecuteContext, operation: OperationOf<"stop">): Pr
   try {
     await engine.stopContainer(containerId, remainingGraceMs);
   } catch (error) {
-    if (!(error instanceof EngineError && error.fault === "timeout")) throw error;
+    if (!(error instanceof EngineError && error.kind === "timeout")) throw error;
     await engine.killContainer(containerId);
   }
 }
 
-/** Runs the "examine" operation: caches an exited container's state and last log lines. */
+/** Caches an exited container's state and last log lines. */
 async function collectExitInfo(context: ExecuteContext, containerId: string): Promise<void> {
   const { engine, view } = context;
   await view.inspect(containerId);

@@ -220,7 +220,7 @@ export class Reconciler {
     this.#runningByPool[operation.pool]--;
     this.#operationsBySubject.delete(operation.subject);
     this.#applyOutcome(operation, outcome);
-    if (!outcome.ok && outcome.fault === "unreachable") onEngineLost(outcome.reason);
+    if (!outcome.ok && outcome.errorKind === "unreachable") onEngineLost(outcome.reason);
     this.wake();
   }
 
@@ -255,13 +255,13 @@ export class Reconciler {
     const nowMs = clock.nowMs();
     const nodeName = assignments.node?.nodeName ?? "this node";
     if (!outcome.ok)
-      log.warn(`${describeOperation(operation)} failed`, { fault: outcome.fault, reason: outcome.reason });
+      log.warn(`${describeOperation(operation)} failed`, { fault: outcome.errorKind, reason: outcome.reason });
     this.#updateFacts(operation, outcome, nodeName, nowMs);
     const run = operation.taskId === undefined ? undefined : runs.all.get(operation.taskId);
     const assignment = operation.taskId === undefined ? undefined : assignments.tasks.get(operation.taskId);
     if (run === undefined || assignment === undefined) return;
     if (operation.kind === "stop" && outcome.ok) this.#dropConnections(assignment);
-    if (operation.kind === "create" && !outcome.ok && outcome.fault === "image_not_found")
+    if (operation.kind === "create" && !outcome.ok && outcome.errorKind === "image_not_found")
       view.images.set(assignment.container.image, { kind: "missing" });
     const updated = applyOutcome(run, assignment, operation, outcome, {
       nodeName,
@@ -315,7 +315,7 @@ export class Reconciler {
         return;
       case "fetchConfig":
         // If the coordinator is unavailable, wait for it. An error from the coordinator or the disk ends the attempt.
-        if (outcome.ok || outcome.fault === "unavailable") view.configs.delete(operation.config);
+        if (outcome.ok || outcome.errorKind === "unavailable") view.configs.delete(operation.config);
         else view.configs.set(operation.config, { kind: "failed", reason: outcome.reason, atMs: nowMs });
         return;
       default:

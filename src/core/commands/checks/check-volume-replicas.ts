@@ -36,8 +36,9 @@ export function validateVolumeReplicas({ services, volumes }: StackSpec): readon
 
 /** Warns about volumes that ask for a replica although their services can run on only one node. */
 export function volumeReplicaWarnings(state: State, { services, volumes }: StackSpec): readonly string[] {
-  return volumes.flatMap(({ name, copy: settings }) => {
-    if (settings === undefined || state.node.size === 0) return [];
+  return volumes.flatMap(({ name, external, copy: settings }) => {
+    const isOfAnotherStack = external && [...state.volume.values()].some((one) => one.name === name && !one.external);
+    if (settings === undefined || state.node.size === 0 || isOfAnotherStack) return [];
     const users = services.filter(({ template }) =>
       template.container.mounts.some((mount) => mount.kind === "volume" && mount.volume === name),
     );

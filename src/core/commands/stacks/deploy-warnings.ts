@@ -11,13 +11,13 @@ import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
 
 /**
- * `state` is the state before the deployment. Volumes with `replacedIn` cause no warning, because they only preserve
+ * `state` is the state before the deployment. Volumes with `originalName` cause no warning, because they only preserve
  * data that an import or a restore replaced.
  */
 export function deployWarnings(state: State, spec: StackSpec): readonly string[] {
   const names = new Set(spec.volumes.map((volume) => volume.name));
   const orphanedVolumes = volumesWithData(state).filter(
-    (volume) => volume.stack === spec.name && volume.replacedIn === undefined && !names.has(declaredName(volume)),
+    (volume) => volume.stack === spec.name && volume.originalName === undefined && !names.has(declaredName(volume)),
   );
   return [
     ...orphanedVolumes.map((volume) => `volume ${volume.name} is no longer in the stack; its data stays`),

@@ -92,14 +92,18 @@ function withExpiry<Result>(
     if (isOutdated(service)) others.replace("service", service, stamp(service));
   for (const volume of ownVolumes(state, stack))
     if (isOutdated(volume)) others.replace("volume", volume, stamp(volume));
-  const { changes: otherChanges, guards } = others.finish(undefined);
+  const { changes: otherChanges, preconditions } = others.finish(undefined);
   const changes = outcome.changes.map((change): Change => {
     if (change.op !== "put") return change;
     if (change.kind === "service" && change.record.stack === stack) return { ...change, record: stamp(change.record) };
     const isOwnVolume = change.kind === "volume" && change.record.stack === stack && !change.record.external;
     return isOwnVolume ? { ...change, record: stamp(change.record) } : change;
   });
-  return { ...outcome, changes: [...changes, ...otherChanges], guards: [...outcome.guards, ...guards] };
+  return {
+    ...outcome,
+    changes: [...changes, ...otherChanges],
+    preconditions: [...outcome.preconditions, ...preconditions],
+  };
 }
 
 /** Removes a preview if its time has come. External volumes stay, and so do volumes that another stack mounts. */

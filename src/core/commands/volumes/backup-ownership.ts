@@ -10,8 +10,8 @@ import type { State } from "../../model/world.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 
 /** Version 0.2.0 stored no list. Its volumes own the repository of their last backup. */
-function ownRepositoriesOf({ ownRepositories, used }: VolumeBackup): readonly string[] {
-  return ownRepositories ?? (used === undefined ? [] : [used.repository]);
+function ownRepositoriesOf({ ownRepositories, usedSettings }: VolumeBackup): readonly string[] {
+  return ownRepositories ?? (usedSettings === undefined ? [] : [usedSettings.repository]);
 }
 
 export function ownsRepository(record: VolumeBackup, repository: string): boolean {
@@ -24,8 +24,8 @@ function isSameRepository(a: string, b: string): boolean {
 
 /** Returns the ID of the last backup, unless the volume's data was given up since. */
 function lastOwnSnapshot(record: VolumeBackup): string | undefined {
-  return record.used !== undefined && ownsRepository(record, record.used.repository)
-    ? record.last?.snapshot
+  return record.usedSettings !== undefined && ownsRepository(record, record.usedSettings.repository)
+    ? record.lastBackup?.snapshot
     : undefined;
 }
 

@@ -41,9 +41,9 @@ function passwordSecretOf({ backup }: Pick<Volume, "backup">): string {
 
 /**
  * Returns the settings that a later restore needs to read backups from `repository`. They are stored in the backup
- * record's `used` field.
+ * record's `usedSettings` field.
  */
-export function repositoryAccess(repository: string, volume: Volume): NonNullable<VolumeBackup["used"]> {
+export function repositoryAccess(repository: string, volume: Volume): NonNullable<VolumeBackup["usedSettings"]> {
   const { secretEnv, sshKey } = volume.backup ?? {};
   return {
     repository,

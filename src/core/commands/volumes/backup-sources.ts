@@ -43,7 +43,7 @@ export function resolveBackupSource(state: State, name: string, input: BackupSou
 function knownSettings(state: State, name: string): readonly BackupSourceInput[] {
   const volume = [...state.volume.values()].find((candidate) => candidate.name === name);
   if (volume === undefined) return [];
-  return [state.volumeBackup.get(volume.id)?.used, volume.backup].filter((settings) => settings !== undefined);
+  return [state.volumeBackup.get(volume.id)?.usedSettings, volume.backup].filter((settings) => settings !== undefined);
 }
 
 /** Returns the record for a volume that is restored before its stack is deployed. */

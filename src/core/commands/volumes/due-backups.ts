@@ -39,7 +39,7 @@ export function nextDueMs({ volume, volumeBackup }: State, nowMs: number): numbe
   let nextMs = Infinity;
   for (const { id, backup, perReplica } of volume.values()) {
     if (backup?.schedule === undefined || perReplica === true) continue;
-    const due = volumeBackup.get(id)?.due;
+    const due = volumeBackup.get(id)?.nextRuns;
     if (due?.backup === undefined) return 0;
     for (const atMs of [due.backup.atMs, due.verify?.atMs])
       if (atMs !== undefined && atMs > nowMs) nextMs = Math.min(nextMs, atMs);
@@ -78,8 +78,8 @@ export function startDueBackups(input: DueBackupsInput): (state: State) => Comma
 }
 
 /**
- * Advances the due times and starts a run if one is due. A verification needs an earlier backup (`record.last`).
- * Returns the same record if nothing has changed.
+ * Advances the due times and starts a run if one is due. A verification needs an earlier backup. Returns the same
+ * record if nothing has changed.
  */
 function advanceSchedules(
   { nowMs, nextRunTime, newId }: DueBackupsInput,
@@ -89,17 +89,17 @@ function advanceSchedules(
   const schedules = { backup: backup?.schedule, verify: backup?.verify };
   let record = before;
   for (const kind of ["backup", "verify"] as const) {
-    const due = record.due?.[kind];
+    const due = record.nextRuns?.[kind];
     const next = nextDue(schedules[kind], due, nowMs, nextRunTime);
     if (next === due) continue;
     // An active run continues, and a run that has become due meanwhile starts after it.
     const isDue = due !== undefined && due.schedule === next?.schedule && (due.atMs ?? Infinity) <= nowMs;
     if (isDue && record.run !== undefined) continue;
-    const { [kind]: _before, ...otherDueTimes } = record.due ?? {};
-    const { due: _due, ...rest } = record;
+    const { [kind]: _before, ...otherDueTimes } = record.nextRuns ?? {};
+    const { nextRuns: _due, ...rest } = record;
     const dueTimes = next === undefined ? otherDueTimes : { ...otherDueTimes, [kind]: next };
-    record = { ...rest, ...(Object.keys(dueTimes).length === 0 ? {} : { due: dueTimes }) };
-    if (isDue && (kind === "backup" || record.last !== undefined))
+    record = { ...rest, ...(Object.keys(dueTimes).length === 0 ? {} : { nextRuns: dueTimes }) };
+    if (isDue && (kind === "backup" || record.lastBackup !== undefined))
       record = { ...record, run: { id: newId(), kind, sinceMs: nowMs, isScheduled: true } };
   }
   return record;
@@ -204,8 +204,8 @@ export function repositoryStage(
 
 /**
  * Returns the repositories that may have a volume's backups, each with the next action for reading it. If the Compose
- * file has changed the repository, there are two: first the one of the last backup (`record.used`), then the new one,
- * to which the user may have moved the backups.
+ * file has changed the repository, there are two: first the one of the last backup, then the new one, to which the user
+ * may have moved the backups.
  */
 export function readStages(
   world: World,
@@ -216,10 +216,10 @@ export function readStages(
   const configured = withReadSettings(volume, record);
   const name = repositoryOf(configured, record) ?? "";
   const current = { name, stage: accessStage(world, record, nodeId, configured) };
-  const { used } = record;
-  if (used === undefined || used.repository === name) return [current];
-  const stage = accessStage(world, record, nodeId, { ...volume, backup: used });
-  return [{ name: `${used.repository} (has the last backup)`, stage }, current];
+  const { usedSettings } = record;
+  if (usedSettings === undefined || usedSettings.repository === name) return [current];
+  const stage = accessStage(world, record, nodeId, { ...volume, backup: usedSettings });
+  return [{ name: `${usedSettings.repository} (has the last backup)`, stage }, current];
 }
 
 function accessStage(world: World, record: VolumeBackup, nodeId: NodeId, volume: Volume): BackupStage {

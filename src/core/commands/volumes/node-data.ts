@@ -1,7 +1,5 @@
 // Tracks volume data when a node is removed and when its host rejoins. Data belongs to the host, not to the node ID. So
-// the record of a removed node is kept while a volume has data there, and its host is recognised when it rejoins. A
-// volume pin records which nodes hold a volume's data: `madeOn` lists those where the volume was created, and `old`
-// those with stale data. In a pending deletion, `copies` lists the nodes that must still delete the data. Pure.
+// the record of a removed node is kept while a volume has data there, and its host is recognised when it rejoins. Pure.
 
 import { type Lineage, nextLineage } from "../../model/data-history.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -32,15 +30,16 @@ export function volumesOnlyOn(state: State, id: NodeId): readonly Volume[] {
 /**
  * Whether only this node has the volume's data. Being pinned to the node is not enough: the volume must have been
  * created there. There are two exceptions, because their data may have existed on the node before: external volumes,
- * and volumes that were moved or reassigned to the node (`isRenewed`).
+ * and volumes that were moved or reassigned to the node.
  */
 function isOnlyOn(
   state: State,
   volume: Volume,
-  { nodeIds, madeOn: createdOnNodeIds = [], isRenewed }: VolumePin,
+  { nodeIds, createdOnNodeIds = [], hasReplacedData }: VolumePin,
   id: NodeId,
 ): boolean {
-  if (!nodeIds.includes(id) || !(createdOnNodeIds.includes(id) || volume.external || isRenewed === true)) return false;
+  if (!nodeIds.includes(id) || !(createdOnNodeIds.includes(id) || volume.external || hasReplacedData === true))
+    return false;
   return !nodeIds.some((other) => other !== id && state.node.has(other));
 }
 
@@ -73,25 +72,25 @@ function removeNodeFromPin(
   const volume = state.volume.get(pin.id);
   const isDeleted = volume === undefined || (deletedNames.has(volume.name) && !volume.external);
   if (!nodeIdsOf(pin).has(id) || (!isDeleted && isOnlyOn(state, volume, pin, id))) return [];
-  const staleNodeIds = (pin.old ?? []).filter((other) => other !== id || !isDeleted);
+  const staleNodeIds = (pin.staleNodeIds ?? []).filter((other) => other !== id || !isDeleted);
   return [
     putPin({
       ...pin,
       nodeIds: pin.nodeIds.filter((other) => other !== id),
-      madeOn: (pin.madeOn ?? []).filter((other) => other !== id),
-      old: staleNodeIds,
+      createdOnNodeIds: (pin.createdOnNodeIds ?? []).filter((other) => other !== id),
+      staleNodeIds,
     }),
   ];
 }
 
 /** Returns a change that saves a volume pin, or deletes it if it lists no node. */
-export function putPin({ madeOn: createdOnNodeIds = [], old: staleNodeIds = [], ...pin }: VolumePin): PinChange {
+export function putPin({ createdOnNodeIds = [], staleNodeIds = [], ...pin }: VolumePin): PinChange {
   if (pin.nodeIds.length + staleNodeIds.length === 0 && pin.conflict === undefined)
     return { op: "delete", kind: "volumePin", id: pin.id };
   const record: VolumePin = {
     ...pin,
-    ...(createdOnNodeIds.length === 0 ? {} : { madeOn: createdOnNodeIds }),
-    ...(staleNodeIds.length === 0 ? {} : { old: staleNodeIds }),
+    ...(createdOnNodeIds.length === 0 ? {} : { createdOnNodeIds }),
+    ...(staleNodeIds.length === 0 ? {} : { staleNodeIds }),
   };
   return { op: "put", kind: "volumePin", record };
 }
@@ -101,23 +100,34 @@ export function putPin({ madeOn: createdOnNodeIds = [], old: staleNodeIds = [], 
  * `reported` ones, so the data on all other nodes becomes stale.
  */
 export function repin(
-  { id, nodeIds, madeOn = [], old = [], isRenewed, lineage, conflict, oldUsedAtMs }: VolumePin,
+  {
+    id,
+    nodeIds,
+    createdOnNodeIds = [],
+    staleNodeIds = [],
+    hasReplacedData,
+    lineage,
+    conflict,
+    staleUsedAtMs,
+  }: VolumePin,
   to: NodeId | undefined,
   generation: string,
   reported: readonly Lineage[] = [],
 ): VolumePin & { readonly lineage: Lineage } {
-  const mayHaveData = isRenewed === true || lineage !== undefined ? nodeIds : [];
+  const mayHaveData = hasReplacedData === true || lineage !== undefined ? nodeIds : [];
   return {
     id,
     nodeIds: to === undefined ? [] : [to],
-    old: [...new Set([...madeOn, ...old, ...mayHaveData])].filter((nodeId) => nodeId !== to),
-    isRenewed: true,
+    staleNodeIds: [...new Set([...createdOnNodeIds, ...staleNodeIds, ...mayHaveData])].filter(
+      (nodeId) => nodeId !== to,
+    ),
+    hasReplacedData: true,
     lineage: nextLineage(generation, lineage, ...reported, ...(conflict?.lineages ?? [])),
-    ...(oldUsedAtMs === undefined ? {} : { oldUsedAtMs }),
+    ...(staleUsedAtMs === undefined ? {} : { staleUsedAtMs }),
   };
 }
 
-function nodeIdsOf({ nodeIds, madeOn: createdOnNodeIds = [], old: staleNodeIds = [] }: VolumePin): ReadonlySet<NodeId> {
+function nodeIdsOf({ nodeIds, createdOnNodeIds = [], staleNodeIds = [] }: VolumePin): ReadonlySet<NodeId> {
   return new Set([...nodeIds, ...createdOnNodeIds, ...staleNodeIds]);
 }
 
@@ -128,7 +138,7 @@ export function isRemovedNodeNeeded(
 ): boolean {
   if (cleanup !== undefined) return true;
   if ([...state.volumePin.values()].some((pin) => nodeIdsOf(pin).has(id))) return true;
-  return [...state.volumeDeletion.values()].some(({ copies: targets }) => targets.some(({ nodeId }) => nodeId === id));
+  return [...state.volumeDeletion.values()].some(({ targets: targets }) => targets.some(({ nodeId }) => nodeId === id));
 }
 
 /** The properties by which a joining host is recognised. */
@@ -166,7 +176,7 @@ export function volumesOnRemovedNodes(state: State): readonly string[] {
     const pin = state.volumePin.get(id);
     return pin !== undefined && [...nodeIdsOf(pin)].some(isRemoved);
   });
-  const pendingDeletions = [...state.volumeDeletion.values()].filter(({ copies: targets }) =>
+  const pendingDeletions = [...state.volumeDeletion.values()].filter(({ targets: targets }) =>
     targets.some(({ nodeId }) => isRemoved(nodeId)),
   );
   return [...new Set([...pinnedVolumes.map(({ name }) => name), ...pendingDeletions.map(({ id }) => id)])].sort();
@@ -204,19 +214,24 @@ export function recoverData(
     const isPinnedHere = pin.nodeIds.includes(removedNode.id);
     if (isOnHost === true) {
       changes.push(
-        putPin({ ...pin, nodeIds: withNewId(pin.nodeIds), madeOn: withNewId(pin.madeOn), old: withNewId(pin.old) }),
+        putPin({
+          ...pin,
+          nodeIds: withNewId(pin.nodeIds),
+          createdOnNodeIds: withNewId(pin.createdOnNodeIds),
+          staleNodeIds: withNewId(pin.staleNodeIds),
+        }),
       );
       if (isPinnedHere) found.push(volume.name);
     } else if (isOnHost === false && isPinnedHere) missing.push(volume.name);
-    else if (isOnHost === false) changes.push(putPin({ ...pin, old: withoutOldId(pin.old) }));
+    else if (isOnHost === false) changes.push(putPin({ ...pin, staleNodeIds: withoutOldId(pin.staleNodeIds) }));
   }
   for (const deletion of state.volumeDeletion.values()) {
-    const targets = deletion.copies.flatMap((target) => {
+    const targets = deletion.targets.flatMap((target) => {
       if (target.nodeId !== removedNode.id) return [target];
       return volumes.get(deletion.id) === false ? [] : [{ ...target, nodeId: id }];
     });
-    if (deletion.copies.some(({ nodeId }) => nodeId === removedNode.id))
-      changes.push(...putDeletion({ ...deletion, copies: targets }));
+    if (deletion.targets.some(({ nodeId }) => nodeId === removedNode.id))
+      changes.push(...putDeletion({ ...deletion, targets: targets }));
   }
   // The join has cleaned the host.
   const { cleanup: _cleanup, ...rest } = removedNode;

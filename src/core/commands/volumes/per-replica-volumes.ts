@@ -59,7 +59,7 @@ function validateMounts(
 
 /**
  * Throws `conflict` if the name of a new volume collides with the names of per-replica volumes. For the per-replica
- * volume `data.1`, `replica.of` is `data`, the name in the Compose file.
+ * volume `data.1`, `replica.templateName` is `data`, the name in the Compose file.
  */
 export function checkPerReplicaNames(state: State, { name, perReplica }: VolumeSpec): void {
   const baseName = /^(.*)\.\d+$/.exec(name)?.[1];
@@ -73,7 +73,8 @@ export function checkPerReplicaNames(state: State, { name, perReplica }: VolumeS
     );
   if (perReplica !== true) return;
   const conflictingVolume = [...state.volume.values()].find(
-    (volume) => volume.replica?.of !== name && volume.name.startsWith(`${name}.`) && /\.\d+$/.test(volume.name),
+    (volume) =>
+      volume.replica?.templateName !== name && volume.name.startsWith(`${name}.`) && /\.\d+$/.test(volume.name),
   );
   if (conflictingVolume !== undefined)
     throw new DavitError(

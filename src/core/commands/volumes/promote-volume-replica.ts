@@ -38,7 +38,7 @@ export function promoteVolumeReplica(
     const prefix = `cannot promote the copy of ${volume.name}`;
     checkNotOnHold(state, volume, prefix);
     const replica = volumeReplicaOf(state, volume.id);
-    if (replica?.atMs === undefined)
+    if (replica?.snapshotAtMs === undefined)
       throw new DavitError("conflict", `${prefix}: there is no complete copy`, {
         hint: `wait for its node, or restore a backup: davit volume restore ${volume.name} --node NODE. davit volume forget ${volume.name} starts its services with an empty volume`,
       });
@@ -57,12 +57,12 @@ export function promoteVolumeReplica(
 }
 
 /**
- * Returns why the replica cannot be promoted now, or undefined. `arrivedAtMs` is set while newly synced data is being
+ * Returns why the replica cannot be promoted now, or undefined. `stagedAtMs` is set while newly synced data is being
  * swapped in.
  */
 function promotionBlocker(
   world: World,
-  { nodeId, volumeIds, arrivedAtMs }: VolumeReplica,
+  { nodeId, volumeIds, stagedAtMs }: VolumeReplica,
   nowMs: number,
 ): string | undefined {
   const name = nodeName(world.state, nodeId);
@@ -72,7 +72,7 @@ function promotionBlocker(
     .map((volume) => volumeHold(world.state, volume))
     .find(Boolean);
   if (hold !== undefined) return hold.reason;
-  if (arrivedAtMs !== undefined) return `it is being replaced by a newer copy on ${name}: try again in a moment`;
+  if (stagedAtMs !== undefined) return `it is being replaced by a newer copy on ${name}: try again in a moment`;
   return targetNodeProblem(world, nowMs, volumeIds, nodeId);
 }
 
@@ -86,7 +86,7 @@ export function autoPromote(
   nowMs: number,
 ): (state: State) => CommandOutcome<void> {
   return (state) => {
-    const replica = state.volumeCopy.get(id);
+    const replica = state.volumeReplica.get(id);
     return replica !== undefined && shouldAutoPromote(worldOf(state), replica, nowMs)
       ? promote(state, replica, nowMs)
       : unchanged(undefined);
@@ -102,25 +102,29 @@ export function shouldAutoPromote(world: World, replica: VolumeReplica, nowMs: n
   const replicaLagMs = replicationLagMs(state, replica, nowMs);
   if (maxLagsMs.length === 0 || node === undefined || replicaLagMs === undefined || failoverSuspended) return false;
   if (!isLost(world, node.id) || replicaLagMs > Math.min(...maxLagsMs)) return false;
-  const isPresumedDead = node.confirmedDeadAtMs !== undefined || world.silentMs(node.id) >= AUTO_PROMOTE_DELAY_MS;
+  const isPresumedDead = node.confirmedDeadAtMs !== undefined || world.unresponsiveMs(node.id) >= AUTO_PROMOTE_DELAY_MS;
   return isPresumedDead && promotionBlocker(world, replica, nowMs) === undefined;
 }
 
 /**
- * Pins the volumes to the replica's node. In the pin, `madeOn` records that they exist there, `old` lists the previous
- * nodes, whose data is now stale, and `isRenewed` records that earlier data was abandoned.
+ * Pins the volumes to the replica's node. In the pin, `createdOnNodeIds` records that they exist there, `staleNodeIds`
+ * lists the previous nodes, whose data is now stale, and `hasReplacedData` records that earlier data was abandoned.
  */
 function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOutcome<void> {
   const { id, volumeIds, nodeId } = replica;
   const changeSet = new ChangeSet();
-  changeSet.change({ op: "delete", kind: "volumeCopy", id });
+  changeSet.change({ op: "delete", kind: "volumeReplica", id });
   const age = formatSpan(Math.round((replicationLagMs(state, replica, nowMs) ?? 0) / 1_000) * 1_000);
   for (const volumeId of volumeIds) {
     const volume = state.volume.get(volumeId);
     const pin = state.volumePin.get(volumeId);
     if (volume === undefined || pin === undefined) continue;
-    const next = repin({ ...pin, madeOn: pin.isMissing === true ? [] : pin.nodeIds }, nodeId, `${nodeId}-${nowMs}`);
-    changeSet.change(putPin({ ...next, madeOn: [nodeId] }));
+    const next = repin(
+      { ...pin, createdOnNodeIds: pin.isMissing === true ? [] : pin.nodeIds },
+      nodeId,
+      `${nodeId}-${nowMs}`,
+    );
+    changeSet.change(putPin({ ...next, createdOnNodeIds: [nodeId] }));
     stopTasksOnOtherNodes(state, changeSet, volume, nodeId, nowMs);
     const { name } = volume;
     const lostNodeNames = pin.nodeIds.map((lostNodeId) => nodeName(state, lostNodeId)).join(", ");

@@ -21,7 +21,7 @@ export type ReplacedData = {
   readonly atMs: number;
 };
 
-/** `replacedIn` names the original volume, and `madeOn` records that the data exists on the node. */
+/** `originalName` names the original volume, and `createdOnNodeIds` records that the data exists on the node. */
 export function recordReplacedData(
   changeSet: ChangeSet,
   original: Pick<Volume, "name" | "stack">,
@@ -35,8 +35,8 @@ export function recordReplacedData(
     driverOpts: {},
     labels: {},
     external: false,
-    replacedIn: original.name,
+    originalName: original.name,
     createdAtMs: atMs,
   });
-  changeSet.change(putPin({ id, nodeIds: [nodeId], madeOn: [nodeId] }));
+  changeSet.change(putPin({ id, nodeIds: [nodeId], createdOnNodeIds: [nodeId] }));
 }

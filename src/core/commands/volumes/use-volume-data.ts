@@ -35,7 +35,8 @@ export function nodeWithStaleData(
 ): Node {
   const volume = resolveDataVolume(state, ref, "use the data of");
   const prefix = `cannot use the data of ${volume.name}`;
-  const chosen = nodeRef ?? (volume.replacedIn === undefined ? undefined : state.volumePin.get(volume.id)?.nodeIds[0]);
+  const chosen =
+    nodeRef ?? (volume.originalName === undefined ? undefined : state.volumePin.get(volume.id)?.nodeIds[0]);
   if (chosen === undefined)
     throw new DavitError("invalid_input", `${prefix}: name the node that has the copy to use`, {
       hint: `davit volume ls lists the copies. Then run davit volume use ${volume.name} --node NODE`,
@@ -57,7 +58,7 @@ export function useVolumeData(input: UseInput): Command<Volume> {
         hint: "davit volume ls lists the copies",
       });
     const volume =
-      named.replacedIn === undefined ? named : findByNameOrId("volume", state.volume.values(), named.replacedIn);
+      named.originalName === undefined ? named : findByNameOrId("volume", state.volume.values(), named.originalName);
     const hold = clusterOf(state).awaitedNodes === undefined ? undefined : volumeHold(state, volume);
     if (hold !== undefined) throw new DavitError("conflict", `${prefix}: ${hold.reason}`, { hint: hold.hint });
     const volumes = volumesToSwitch(state, volume, node.id);
@@ -107,7 +108,7 @@ function useOldCopy(
   const changeSet = new ChangeSet();
   for (const member of volumes) {
     const { id, name } = member;
-    if (volumeReplicaOf(state, id)?.arrivedAtMs !== undefined && volumeReplicaOf(state, id)?.nodeId === node.id)
+    if (volumeReplicaOf(state, id)?.stagedAtMs !== undefined && volumeReplicaOf(state, id)?.nodeId === node.id)
       throw new DavitError("unavailable", `${prefix}: a newer copy is replacing it`, { hint: "try again in a moment" });
     for (const change of cancelDeletionOn(state, name, { nodeId: node.id, isConnected: true }, prefix))
       changeSet.change(change);
@@ -142,7 +143,7 @@ function useReplacedData(
       volumeIds: [id],
       to: node.id,
       startedAtMs: nowMs,
-      isHeld: true,
+      isLocked: true,
       sourceVolume: replaced.name,
     },
   });

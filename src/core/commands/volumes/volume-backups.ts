@@ -71,7 +71,7 @@ export function verifyBackup({ ref, worldOf }: BackupCommandInput): Command<Volu
   return (state, context) => {
     const { volume, node } = resolveDataSource(state, { ref, worldOf }, "try a restore of");
     const before = backupOf(state, volume.id);
-    if (before.last === undefined)
+    if (before.lastBackup === undefined)
       throw new DavitError("conflict", `try a restore of ${volume.name}: it has no backup yet`, {
         hint: `make one: davit volume backup ${volume.name}`,
       });
@@ -205,9 +205,9 @@ export function repositoryOf(
 
 /**
  * Returns the volume with the settings needed to read its backups. If the Compose file no longer has backup settings,
- * this falls back to the settings of the last backup (`used`).
+ * this falls back to the settings of the last backup.
  */
-export function withReadSettings(volume: Volume, { used: lastUsedSettings }: VolumeBackup): Volume {
+export function withReadSettings(volume: Volume, { usedSettings: lastUsedSettings }: VolumeBackup): Volume {
   return volume.backup !== undefined || lastUsedSettings === undefined
     ? volume
     : { ...volume, backup: lastUsedSettings };
@@ -222,7 +222,7 @@ type FinishedRun = {
 };
 
 export type CompletedBackup = FinishedRun & {
-  readonly usedSettings: NonNullable<VolumeBackup["used"]>;
+  readonly usedSettings: NonNullable<VolumeBackup["usedSettings"]>;
   readonly snapshot: string;
   readonly bytes: number;
   /** A summary for the event, like "2 MiB of 10 MiB were new". */
@@ -230,28 +230,38 @@ export type CompletedBackup = FinishedRun & {
   /** The parts of the settings that had no effect, such as a `before` command that did not run. */
   readonly warnings?: readonly string[];
   /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
-  readonly unmarked?: readonly string[];
+  readonly untaggedSnapshotIds?: readonly string[];
 };
 
 /** Records a completed backup, even if another run was requested meanwhile. */
 export function recordBackup(backup: CompletedBackup): Update {
-  const { id, runId, nowMs, usedSettings: used, snapshot, bytes, description, unmarked = [], warnings = [] } = backup;
+  const {
+    id,
+    runId,
+    nowMs,
+    usedSettings,
+    snapshot,
+    bytes,
+    description,
+    untaggedSnapshotIds = [],
+    warnings = [],
+  } = backup;
   return (state) => {
     const {
       failedSpan: _span,
-      unmarked: _unmarked,
+      untaggedSnapshotIds: _untagged,
       inheritedSnapshot: _inherited,
       ...rest
     } = withoutRun(backupOf(state, id), runId, "backup");
-    const before = rest.used?.repository === used.repository ? rest : withoutDamage(rest);
+    const before = rest.usedSettings?.repository === usedSettings.repository ? rest : withoutDamage(rest);
     const record = {
       ...before,
-      used,
-      last: { atMs: nowMs, snapshot, bytes, ...(warnings.length === 0 ? {} : { warnings }) },
-      ...(unmarked.length === 0 ? {} : { unmarked }),
+      usedSettings,
+      lastBackup: { atMs: nowMs, snapshot, bytes, ...(warnings.length === 0 ? {} : { warnings }) },
+      ...(untaggedSnapshotIds.length === 0 ? {} : { untaggedSnapshotIds }),
     };
-    const isDamaged = Object.values(before.failed ?? {}).some(
-      ({ atMs, message }) => isRepositoryDamage(message) && atMs >= (before.verified?.atMs ?? 0),
+    const isDamaged = Object.values(before.lastFailures ?? {}).some(
+      ({ atMs, message }) => isRepositoryDamage(message) && atMs >= (before.lastVerification?.atMs ?? 0),
     );
     const warning = [...warnings, ...(isDamaged ? [`the repository is damaged, and ${DAMAGE_ADVICE}`] : [])]
       .map((text) => `; warning: ${text}`)
@@ -266,9 +276,9 @@ export function recordBackup(backup: CompletedBackup): Update {
 }
 
 /** Returns the record without the failures that a damaged repository caused. */
-function withoutDamage({ failed = {}, ...rest }: VolumeBackup): VolumeBackup {
-  const others = Object.entries(failed).filter(([, { message }]) => !isRepositoryDamage(message));
-  return others.length === 0 ? rest : { ...rest, failed: Object.fromEntries(others) };
+function withoutDamage({ lastFailures = {}, ...rest }: VolumeBackup): VolumeBackup {
+  const others = Object.entries(lastFailures).filter(([, { message }]) => !isRepositoryDamage(message));
+  return others.length === 0 ? rest : { ...rest, lastFailures: Object.fromEntries(others) };
 }
 
 export type CompletedVerification = FinishedRun & { readonly files: number; readonly bytes: number };
@@ -276,7 +286,7 @@ export type CompletedVerification = FinishedRun & { readonly files: number; read
 export function recordVerification({ id, runId, nowMs, files, bytes }: CompletedVerification): Update {
   return (state) => {
     const before = withoutRun(backupOf(state, id), runId, "verify");
-    const record = { ...before, verified: { atMs: nowMs, files, bytes } };
+    const record = { ...before, lastVerification: { atMs: nowMs, files, bytes } };
     const message = (name: string): string => `the newest backup of volume ${name} can be restored: ${files} files`;
     return saveWithEvent(state, record, "volume.backup_verified", message);
   };
@@ -357,7 +367,10 @@ export function recordRunFailure({ id, runId, nowMs }: FinishedRun, message: str
     const rest = withoutRun(before, runId, run.kind);
     const record = {
       ...rest,
-      failed: { ...rest.failed, [run.kind]: { atMs: nowMs, message, ...(madeNoSnapshot && { madeNoSnapshot }) } },
+      lastFailures: {
+        ...rest.lastFailures,
+        [run.kind]: { atMs: nowMs, message, ...(madeNoSnapshot && { madeNoSnapshot }) },
+      },
     };
     const operation = run.kind === "verify" ? "trial restore" : run.kind;
     return saveWithEvent(
@@ -371,12 +384,12 @@ export function recordRunFailure({ id, runId, nowMs }: FinishedRun, message: str
 
 /** Returns the record without the finished run, and without the earlier failure of its kind. */
 function withoutRun(record: VolumeBackup, runId: BackupRun["id"], kind: BackupOperation): VolumeBackup {
-  const { run, failed: failuresByKind = {}, ...rest } = record;
+  const { run, lastFailures: failuresByKind = {}, ...rest } = record;
   const { [kind]: _cleared, ...otherFailures } = failuresByKind;
   return {
     ...rest,
     ...(run === undefined || run.id === runId ? {} : { run }),
-    ...(Object.keys(otherFailures).length === 0 ? {} : { failed: otherFailures }),
+    ...(Object.keys(otherFailures).length === 0 ? {} : { lastFailures: otherFailures }),
   };
 }
 

@@ -1,6 +1,5 @@
-// Tracks the deletion of removed volumes' data on all nodes, so that a new volume with the same name starts empty. A
-// deletion's `copies` field lists the nodes that must still delete the data. Deletions that are not possible now are
-// retried later. Pure.
+// Tracks the deletion of removed volumes' data on all nodes, so that a new volume with the same name starts empty.
+// Deletions that are not possible now are retried later. Pure.
 
 import { DavitError } from "../../model/errors.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -22,11 +21,11 @@ export type DeletionPlan = {
 };
 
 /**
- * Marks a volume's data for deletion on every node. Data is known to exist where the volume was created (`madeOn`) and
- * where stale data is left (`old`).
+ * Marks a volume's data for deletion on every node. Data is known to exist where the volume was created and where stale
+ * data is left.
  */
 export function planDataDeletion(state: State, volume: Volume, nowMs: number): DeletionPlan {
-  const { nodeIds = [], madeOn: createdOnNodeIds = [], old: staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+  const { nodeIds = [], createdOnNodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
   const nodesWithData = new Set([
     ...createdOnNodeIds,
     ...staleNodeIds,
@@ -47,7 +46,7 @@ function isRemoved(state: State, id: NodeId): boolean {
 
 /**
  * Marks the volume's data for deletion on `nodesWithData`, which get the flag `wasUsed`. On `otherNodeIds`, the volume
- * is deleted only if davit created it. `askedAtMs` is the time of the request.
+ * is deleted only if davit created it.
  */
 export function planDeletionOn(
   state: State,
@@ -56,7 +55,7 @@ export function planDeletionOn(
   nowMs: number,
   otherNodeIds: readonly NodeId[] = [],
 ): DeletionPlan {
-  const existingTargets = state.volumeDeletion.get(volume.name)?.copies ?? [];
+  const existingTargets = state.volumeDeletion.get(volume.name)?.targets ?? [];
   const ids = new Set([...otherNodeIds, ...nodesWithData, ...existingTargets.map(({ nodeId }) => nodeId)]);
   const targets: PendingDataDeletion[] = [];
   const outdatedNodeNames: string[] = [];
@@ -75,8 +74,8 @@ export function planDeletionOn(
   const { name, stack } = volume;
   const record: VolumeDeletion = {
     id: name,
-    copies: targets,
-    askedAtMs: nowMs,
+    targets: targets,
+    requestedAtMs: nowMs,
     ...(stack === undefined ? {} : { stack }),
   };
   return {
@@ -88,7 +87,7 @@ export function planDeletionOn(
 
 /** Saves a pending deletion, or removes it when nothing is left to delete. */
 export function putDeletion(record: VolumeDeletion): readonly Change[] {
-  if (record.copies.length === 0) return [{ op: "delete", kind: "volumeDeletion", id: record.id }];
+  if (record.targets.length === 0) return [{ op: "delete", kind: "volumeDeletion", id: record.id }];
   return [{ op: "put", kind: "volumeDeletion", record }];
 }
 
@@ -101,8 +100,8 @@ export function removeNodeFromDeletion(
   id: NodeId,
   shouldKeep: (target: PendingDataDeletion) => boolean = () => false,
 ): readonly Change[] {
-  const targets = deletion.copies.filter((target) => target.nodeId !== id || shouldKeep(target));
-  return targets.length === deletion.copies.length ? [] : putDeletion({ ...deletion, copies: targets });
+  const targets = deletion.targets.filter((target) => target.nodeId !== id || shouldKeep(target));
+  return targets.length === deletion.targets.length ? [] : putDeletion({ ...deletion, targets: targets });
 }
 
 /** Records that a node no longer has data of a removed volume. `isDeleted` is true if it had any. */
@@ -134,11 +133,11 @@ export function recordDeletionFailure(
 ): (state: State) => CommandOutcome<void> {
   return (state) => {
     const deletion = state.volumeDeletion.get(volume);
-    const target = deletion?.copies.find((entry) => entry.nodeId === nodeId);
+    const target = deletion?.targets.find((entry) => entry.nodeId === nodeId);
     if (deletion === undefined || target === undefined || target.failure === failure) return unchanged(undefined);
-    const targets = deletion.copies.map((entry) => (entry === target ? { ...target, failure } : entry));
+    const targets = deletion.targets.map((entry) => (entry === target ? { ...target, failure } : entry));
     const changeSet = new ChangeSet();
-    for (const change of putDeletion({ ...deletion, copies: targets })) changeSet.change(change);
+    for (const change of putDeletion({ ...deletion, targets: targets })) changeSet.change(change);
     changeSet.event({
       type: "volume.data_kept",
       subject: { kind: "volume", id: volume, name: volume },
@@ -174,7 +173,7 @@ function isUsedByTask(state: State, volume: string, nodeId: NodeId): boolean {
 
 /** Throws `conflict` if the volume's data on this node is to be deleted, because new data there would be deleted too. */
 export function checkNoPendingDeletion(state: State, volume: string, nodeId: NodeId, prefix: string): void {
-  if (state.volumeDeletion.get(volume)?.copies.some((target) => target.nodeId === nodeId) !== true) return;
+  if (state.volumeDeletion.get(volume)?.targets.some((target) => target.nodeId === nodeId) !== true) return;
   throw new DavitError("conflict", `${prefix}: its old data on ${nodeName(state, nodeId)} is being deleted`, {
     hint: "try again when davit volume ls no longer lists the deletion",
   });

@@ -17,24 +17,24 @@ import { putPin } from "./node-data.ts";
 import { FIRST_PROTOCOL_WITH_COMMANDS } from "./volume-deletions.ts";
 import { MAX_FAILED_TRIES, volumeGroupOf } from "./volume-transfers.ts";
 
-/** Returns the changes that make the replica records (`volumeCopy`) match the volumes' replica settings (`copy`). */
+/** Returns the changes that make the replica records match the volumes' replica settings (`copy`). */
 export function planVolumeReplicas(world: World, nowMs: number): readonly Change[] {
   const { state } = world;
   const changes: Change[] = [];
   const replicatedVolumes = [...state.volume.values()].filter(
     ({ copy: replica, perReplica }) => replica !== undefined && perReplica !== true,
   );
-  for (const replica of state.volumeCopy.values())
+  for (const replica of state.volumeReplica.values())
     if (!replicatedVolumes.some(({ id }) => replica.volumeIds.includes(id)))
-      changes.push({ op: "delete", kind: "volumeCopy", id: replica.id });
+      changes.push({ op: "delete", kind: "volumeReplica", id: replica.id });
   for (const pin of state.volumePin.values())
     if (pin.noReplicaReason !== undefined && !replicatedVolumes.some(({ id }) => id === pin.id))
       changes.push(...noteNoReplica(state, [pin.id], undefined));
   const plannedIds = new Set<string>();
   for (const volume of replicatedVolumes.sort((a, b) => (a.name < b.name ? -1 : 1))) {
-    const { nodeIds = [], madeOn: createdOnNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+    const { nodeIds = [], createdOnNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
     const [primaryNodeId] = nodeIds;
-    // Leave the replica unchanged unless the volume has been created (`madeOn`) on exactly one existing node.
+    // Leave the replica unchanged unless the volume has been created on exactly one existing node.
     if (
       plannedIds.has(volume.id) ||
       nodeIds.length !== 1 ||
@@ -89,13 +89,13 @@ function planReplica(
       ? []
       : [
           ...deletions,
-          { op: "put", kind: "volumeCopy", record: { id, volumeIds, nodeId, ...(fullNodeIds && { fullNodeIds }) } },
+          { op: "put", kind: "volumeReplica", record: { id, volumeIds, nodeId, ...(fullNodeIds && { fullNodeIds }) } },
         ];
-  const deletions = existing === undefined ? [] : [{ op: "delete", kind: "volumeCopy", id: existing.id } as const];
+  const deletions = existing === undefined ? [] : [{ op: "delete", kind: "volumeReplica", id: existing.id } as const];
   if (existing?.isAbandoned === true) return deletions;
   // No task can start on such a node, so its replica could not be promoted.
-  const isLeaving = node?.availability === "drain" || node?.confirmedDeadAtMs !== undefined;
-  if (node !== undefined && !isLeaving && !isFull(node.id))
+  const isShuttingDown = node?.availability === "drain" || node?.confirmedDeadAtMs !== undefined;
+  if (node !== undefined && !isShuttingDown && !isFull(node.id))
     return [...recordOn(node.id), ...noteNoReplica(state, volumeIds, undefined)];
   // A replica is given up only while its source is there to make a new one.
   if (node !== undefined && world.presence.get(primaryNodeId) !== "ready") return [];
@@ -112,7 +112,7 @@ function planReplica(
 /** Returns why data on this node keeps it from taking the replica, or undefined. */
 function otherDataOn(state: State, volumes: readonly Volume[], nodeId: NodeId): string | undefined {
   if (volumes.some((volume) => staleDataNodesOf(state, volume).includes(nodeId))) return OLD_COPY_REASON;
-  const deletions = volumes.flatMap(({ name }) => state.volumeDeletion.get(name)?.copies ?? []);
+  const deletions = volumes.flatMap(({ name }) => state.volumeDeletion.get(name)?.targets ?? []);
   return deletions.some((deletion) => deletion.nodeId === nodeId) ? "its old copy is being deleted" : undefined;
 }
 
@@ -120,18 +120,18 @@ function otherDataOn(state: State, volumes: readonly Volume[], nodeId: NodeId): 
 export type ReplicaStage =
   | { readonly kind: "wait" }
   /** New data is staged and must now replace the previous replica. */
-  | { readonly kind: "place"; readonly atMs: number }
+  | { readonly kind: "activate"; readonly atMs: number }
   | { readonly kind: "copy"; readonly from: NodeId };
 
 /**
- * Returns the next action for a replica. `doneAtMs` is when its last sync ended. A replica without `hasEmptyVolumes`
- * was made by version 0.2.0, which skipped empty volumes, so it is synced at once.
+ * Returns the next action for a replica. A replica without `hasEmptyVolumes` was made by version 0.2.0, which skipped
+ * empty volumes, so it is synced at once.
  */
 export function replicaStage({ state, presence }: World, replica: VolumeReplica, nowMs: number): ReplicaStage {
   const canRunCommands = (id: NodeId): boolean =>
     presence.get(id) === "ready" && (state.nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_COMMANDS;
   if (!canRunCommands(replica.nodeId)) return { kind: "wait" };
-  if (replica.arrivedAtMs !== undefined) return { kind: "place", atMs: replica.arrivedAtMs };
+  if (replica.stagedAtMs !== undefined) return { kind: "activate", atMs: replica.stagedAtMs };
   const from = primaryNodeOf(state, replica);
   if (
     from === undefined ||
@@ -147,9 +147,9 @@ export function replicaStage({ state, presence }: World, replica: VolumeReplica,
   if (nowMs - (replica.gaveUpAtMs ?? -Infinity) < Math.min(DEFAULT_REPLICA_SYNC_INTERVAL_MS, ...intervalsMs))
     return { kind: "wait" };
   const isDue =
-    replica.doneAtMs === undefined ||
+    replica.syncEndedAtMs === undefined ||
     replica.hasEmptyVolumes !== true ||
-    nowMs - replica.doneAtMs >= Math.min(...intervalsMs);
+    nowMs - replica.syncEndedAtMs >= Math.min(...intervalsMs);
   return isDue ? { kind: "copy", from } : { kind: "wait" };
 }
 
@@ -161,30 +161,30 @@ function updateReplica(
   change: (existing: VolumeReplica, changeSet: ChangeSet, state: State) => VolumeReplica,
 ): Update {
   return (state) => {
-    const existing = state.volumeCopy.get(replica.id);
+    const existing = state.volumeReplica.get(replica.id);
     const isDifferent = existing?.nodeId !== replica.nodeId || !deepEqual(existing.volumeIds, replica.volumeIds);
     if (existing === undefined || isDifferent) return unchanged(undefined);
     const changeSet = new ChangeSet();
     const record = change(existing, changeSet, state);
     if (deepEqual(record, existing)) return unchanged(undefined);
-    changeSet.change({ op: "put", kind: "volumeCopy", record });
+    changeSet.change({ op: "put", kind: "volumeReplica", record });
     return changeSet.finish(undefined);
   };
 }
 
-/** Records that all changes up to `atMs` are staged on the replica's node (stored as `arrivedAtMs`). */
+/** Records that all changes up to `atMs` are staged on the replica's node. */
 export function recordReplicaStaged(replica: VolumeReplica, atMs: number, histories?: readonly DataHistory[]): Update {
   const historiesField = histories === undefined ? {} : { stagedHistories: histories };
   return updateReplica(replica, ({ stagedHistories: _previous, ...existing }) => ({
     ...existing,
-    arrivedAtMs: atMs,
+    stagedAtMs: atMs,
     ...historiesField,
   }));
 }
 
 /**
- * Records that the staged data has replaced the previous replica. The replica's node is added to the pin's `old` list,
- * which holds the nodes with data other than the primary data.
+ * Records that the staged data has replaced the previous replica. The replica's node is added to the pin's
+ * `staleNodeIds` list, which holds the nodes with data other than the primary data.
  */
 export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): Update {
   return updateReplica(
@@ -192,7 +192,7 @@ export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): Upda
     (
       {
         failure,
-        arrivedAtMs: stagedAtMs,
+        stagedAtMs,
         stagedHistories: _histories,
         failedTries: _tries,
         gaveUpAtMs: _gaveUp,
@@ -204,17 +204,17 @@ export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): Upda
     ) => {
       for (const id of existing.volumeIds) {
         const pin = state.volumePin.get(id);
-        const { old: staleNodeIds = [] } = pin ?? {};
+        const { staleNodeIds = [] } = pin ?? {};
         if (pin !== undefined && !staleNodeIds.includes(existing.nodeId))
-          changeSet.change(putPin({ ...pin, old: [...staleNodeIds, existing.nodeId] }));
+          changeSet.change(putPin({ ...pin, staleNodeIds: [...staleNodeIds, existing.nodeId] }));
       }
-      if (existing.atMs === undefined || failure !== undefined)
+      if (existing.snapshotAtMs === undefined || failure !== undefined)
         addReplicaEvents(state, changeSet, existing, "volume.copied", "is complete");
       return {
         ...existing,
-        doneAtMs: nowMs,
+        syncEndedAtMs: nowMs,
         hasEmptyVolumes: true,
-        ...(stagedAtMs === undefined ? {} : { atMs: stagedAtMs }),
+        ...(stagedAtMs === undefined ? {} : { snapshotAtMs: stagedAtMs }),
       };
     },
   );
@@ -230,14 +230,14 @@ export function recordReplicaFailure(replica: VolumeReplica, { reason, isNodeFul
   return updateReplica(replica, ({ failedTries: earlierTries = 0, ...existing }, changeSet, state) => {
     const report = (text: string): void => addReplicaEvents(state, changeSet, existing, "volume.copy_failed", text);
     const failedTries = earlierTries + 1;
-    if (existing.arrivedAtMs !== undefined || (failedTries < MAX_FAILED_TRIES && !isNodeFull)) {
+    if (existing.stagedAtMs !== undefined || (failedTries < MAX_FAILED_TRIES && !isNodeFull)) {
       if (existing.failure === undefined) report(`could not be synced: ${reason}`);
       return { ...existing, failure: reason, failedTries: Math.min(failedTries, MAX_FAILED_TRIES) };
     }
     if (existing.gaveUpAtMs === undefined) report(`could not be synced, and its partial data is deleted: ${reason}`);
     const record = { ...existing, failure: reason, gaveUpAtMs: nowMs };
     // A complete replica is worth more than a newer one that does not exist yet, so it keeps its node.
-    if (!isNodeFull || existing.atMs !== undefined) return record;
+    if (!isNodeFull || existing.snapshotAtMs !== undefined) return record;
     // If this node was tried again, then all others were full too. They may have space by now.
     const { nodeId, fullNodeIds = [] } = existing;
     return { ...record, fullNodeIds: fullNodeIds.includes(nodeId) ? [nodeId] : [...fullNodeIds, nodeId] };

@@ -1,7 +1,5 @@
 // Defines the commands that transfer volume data to a node: moves from another node, and imports from a user. A
-// transfer is a stored record, so it survives a coordinator restart. `VolumeTransferController` copies the data. A
-// transfer's `isHeld` means that its volumes are locked and their services must stop. A volume pin records which nodes
-// hold a volume's data: `madeOn` lists those where the volume was created, and `old` those with stale data. Pure.
+// transfer is a stored record, so it survives a coordinator restart. `VolumeTransferController` copies the data. Pure.
 
 import { checkNotOnHold } from "../../facts/volume-holds.ts";
 import { OLD_COPY_REASON, staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
@@ -225,7 +223,7 @@ export function resolveImportTarget(
     throw new DavitError("conflict", `${prefix}: a transfer of its data is in progress`, {
       hint: "see davit volume ls",
     });
-  const { nodeIds = [], madeOn: createdOnNodeIds = [], old: staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+  const { nodeIds = [], createdOnNodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
   const isGlobal = [...state.service.values()].some(
     (service) => mountsVolume(state, service, volume) && service.mode.kind === "global",
   );
@@ -246,7 +244,7 @@ export function importVolume(input: ImportInput): Command<Volume> {
       volumeIds: [volume.id],
       to: node.id,
       startedAtMs: nowMs,
-      isHeld: true,
+      isLocked: true,
     };
     changeSet.change({ op: "put", kind: "volumeTransfer", record });
     changeSet.event(
@@ -258,14 +256,14 @@ export function importVolume(input: ImportInput): Command<Volume> {
 
 /** The next action for a transfer: copy the data, swap it into place, or wait. */
 export type TransferStage =
-  | { readonly kind: "copy" | "place" | "wait" }
+  | { readonly kind: "copy" | "activate" | "wait" }
   /** The transfer can no longer complete. */
   | { readonly kind: "end"; readonly reason: string }
   /** The stopped services must restart on their old node. */
-  | { readonly kind: "release"; readonly reason: string };
+  | { readonly kind: "unlock"; readonly reason: string };
 
 export function transferStage({ state, presence }: World, transfer: VolumeTransfer): TransferStage {
-  const { volumeIds, from, to, isHeld: isLocked } = transfer;
+  const { volumeIds, from, to, isLocked } = transfer;
   const isStillOnSource = (id: VolumeId): boolean =>
     from === undefined || state.volumePin.get(id)?.nodeIds.includes(from) === true;
   if (volumeIds.some((id) => !state.volume.has(id))) return { kind: "end", reason: "ended: the volume was removed" };
@@ -277,9 +275,9 @@ export function transferStage({ state, presence }: World, transfer: VolumeTransf
       ? upgradeWaitReason(state, transfer)
       : `${state.node.get(disconnectedId)?.name ?? "a node"} does not answer`;
   if (reason !== undefined)
-    return isLocked === true && from !== undefined ? { kind: "release", reason } : { kind: "wait" };
+    return isLocked === true && from !== undefined ? { kind: "unlock", reason } : { kind: "wait" };
   if (isLocked !== true) return { kind: "copy" };
-  return { kind: isInUse(state, transfer) ? "wait" : "place" };
+  return { kind: isInUse(state, transfer) ? "wait" : "activate" };
 }
 
 type Update = (state: State) => CommandOutcome<void>;
@@ -291,11 +289,11 @@ type Update = (state: State) => CommandOutcome<void>;
 export function beginCutover(id: VolumeTransfer["id"], worldOf: WorldOf, nowMs: number): Update {
   return (state) => {
     const transfer = state.volumeTransfer.get(id);
-    if (transfer === undefined || transfer.isHeld === true) return unchanged(undefined);
+    if (transfer === undefined || transfer.isLocked === true) return unchanged(undefined);
     const reason = targetNodeProblem(worldOf(state), nowMs, transfer.volumeIds, transfer.to);
     if (reason !== undefined) throw new DavitError("conflict", reason);
     const { failure: _failure, ...rest } = transfer;
-    return saveTransfer({ ...rest, isHeld: true });
+    return saveTransfer({ ...rest, isLocked: true });
   };
 }
 
@@ -310,7 +308,7 @@ export function recordTransferFailure(id: VolumeTransfer["id"], failure: string)
   return (state) => {
     const transfer = state.volumeTransfer.get(id);
     if (transfer === undefined) return unchanged(undefined);
-    const { isHeld: isLocked, ...rest } = transfer;
+    const { isLocked, ...rest } = transfer;
     const failedTries = (transfer.failedTries ?? 0) + 1;
     if (failedTries >= MAX_FAILED_TRIES)
       return endTransfer(id, `given up after ${failedTries} failures: ${failure}`)(state);
@@ -320,7 +318,7 @@ export function recordTransferFailure(id: VolumeTransfer["id"], failure: string)
       ...rest,
       failure,
       failedTries,
-      ...(staysLocked ? { isHeld: true as const } : {}),
+      ...(staysLocked ? { isLocked: true as const } : {}),
     };
     changeSet.change({ op: "put", kind: "volumeTransfer", record });
     if (transfer.failure === undefined || isLocked === true)
@@ -357,7 +355,7 @@ export function completeTransfer(id: VolumeTransfer["id"], keptNames: ReadonlyMa
     if (replica?.nodeId === to && from !== undefined)
       changeSet.change({
         op: "put",
-        kind: "volumeCopy",
+        kind: "volumeReplica",
         record: { id: replica.id, volumeIds: replica.volumeIds, nodeId: from },
       });
     for (const change of claimRestoredRepositories(state, transfer)) changeSet.change(change);
@@ -394,21 +392,21 @@ function completeReactivation(state: State, changeSet: ChangeSet, volume: Volume
 }
 
 function importedPin(
-  { nodeIds, madeOn: createdOnNodeIds = [], old: staleNodeIds = [], isMissing: _isMissing, ...pin }: VolumePin,
+  { nodeIds, createdOnNodeIds = [], staleNodeIds = [], isMissing: _isMissing, ...pin }: VolumePin,
   { id, to }: VolumeTransfer,
 ): Change {
   return putPin({
     ...pin,
     nodeIds: [...new Set([...nodeIds, to])],
-    madeOn: [...new Set([...createdOnNodeIds, to])],
-    old: staleNodeIds.filter((nodeId) => nodeId !== to),
+    createdOnNodeIds: [...new Set([...createdOnNodeIds, to])],
+    staleNodeIds: staleNodeIds.filter((nodeId) => nodeId !== to),
     lineage: nextLineage(id, pin.lineage),
   });
 }
 
 /** Pins the volume to its new node, in a generation that has the transfer's ID. */
 function movedPin(pin: VolumePin, from: NodeId, { id, to }: VolumeTransfer): Change {
-  return putPin({ ...repin({ ...pin, madeOn: [from] }, to, id), madeOn: [to] });
+  return putPin({ ...repin({ ...pin, createdOnNodeIds: [from] }, to, id), createdOnNodeIds: [to] });
 }
 
 /** Cancels a transfer. `reason` is a phrase like "stays on n1, as you asked". */

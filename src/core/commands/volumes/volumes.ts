@@ -60,10 +60,10 @@ function hasReplica({ mode }: Service, { replica }: Volume): boolean {
 
 /**
  * Returns the volumes to remove: the volume and its per-replica volumes. When the last per-replica volume is removed,
- * its template (`replica.of`) is removed too, unless a service still mounts the template.
+ * its template (`replica.templateName`) is removed too, unless a service still mounts the template.
  */
 function volumesToRemove(state: State, volume: Volume): readonly Volume[] {
-  const templateVolume = [...state.volume.values()].find(({ name }) => name === volume.replica?.of);
+  const templateVolume = [...state.volume.values()].find(({ name }) => name === volume.replica?.templateName);
   const isLast =
     templateVolume !== undefined &&
     perReplicaVolumesOf(state, templateVolume).length === 1 &&
@@ -109,14 +109,13 @@ export function removeStaleData(ref: string): Command<Volume> {
     } = planDeletionOn(state, volume, new Set(staleNodeIds), nowMs);
     throwIfAgentsTooOld(`delete old copies of ${volume.name}`, keptOn);
     const changeSet = new ChangeSet();
-    // Update the pin's list of nodes with stale data (`old`). Keep the pin even if it then lists no node: its
-    // `isRenewed` flag records that earlier data was abandoned, so that ended tasks do not count as proof that data
-    // exists.
+    // Update the pin's list of nodes with stale data. Keep the pin even if it then lists no node: its `hasReplacedData`
+    // flag records that earlier data was abandoned, so that ended tasks do not count as proof that data exists.
     const { id, nodeIds } = pin;
-    const remainingStaleNodeIds = (pin.old ?? []).filter((nodeId) => !staleNodeIds.includes(nodeId));
+    const remainingStaleNodeIds = (pin.staleNodeIds ?? []).filter((nodeId) => !staleNodeIds.includes(nodeId));
     if (nodeIds.length + remainingStaleNodeIds.length > 0)
-      changeSet.change(putPin({ ...pin, old: remainingStaleNodeIds }));
-    else changeSet.change({ op: "put", kind: "volumePin", record: { id, nodeIds, isRenewed: true } });
+      changeSet.change(putPin({ ...pin, staleNodeIds: remainingStaleNodeIds }));
+    else changeSet.change({ op: "put", kind: "volumePin", record: { id, nodeIds, hasReplacedData: true } });
     for (const change of changes) changeSet.change(change);
     changeSet.event({
       type: "volume.old_copies_removed",
@@ -179,9 +178,9 @@ export function forgetData({ ref, node: nodeRef, isConnected, companions = [] }:
         : cancelDeletionOn(state, volume.name, { nodeId: node.id, isConnected: isConnected(node.id) }, prefix);
     const isInEffect =
       deepEqual(pin.nodeIds, node === undefined ? [] : [node.id]) &&
-      pin.madeOn === undefined &&
+      pin.createdOnNodeIds === undefined &&
       pin.conflict === undefined &&
-      (node === undefined || pin.isRenewed === true);
+      (node === undefined || pin.hasReplacedData === true);
     if (cancellations.length === 0 && isInEffect) return unchanged(volume);
     const activeTask = findTaskOnOtherNode(state, volume, node?.id, isConnected);
     if (activeTask !== undefined) {
@@ -192,7 +191,7 @@ export function forgetData({ ref, node: nodeRef, isConnected, companions = [] }:
     }
     const changeSet = new ChangeSet();
     const hasCopyThere = ({ id }: Volume): boolean =>
-      node !== undefined && state.volumePin.get(id)?.old?.includes(node.id) === true;
+      node !== undefined && state.volumePin.get(id)?.staleNodeIds?.includes(node.id) === true;
     for (const member of new Set([volume, ...companions.filter(hasCopyThere)]))
       switchData(state, changeSet, member, { to: node?.id, generation: newId(), nowMs, exists: false });
     for (const change of cancellations) changeSet.change(change);
@@ -243,16 +242,16 @@ export function switchData(
 ): void {
   const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
   // An external volume had its data before any task ran with it.
-  const next = repin(volume.external ? { ...pin, madeOn: pin.nodeIds } : pin, to, generation);
-  changeSet.change(putPin(exists && to !== undefined ? { ...next, madeOn: [to] } : next));
+  const next = repin(volume.external ? { ...pin, createdOnNodeIds: pin.nodeIds } : pin, to, generation);
+  changeSet.change(putPin(exists && to !== undefined ? { ...next, createdOnNodeIds: [to] } : next));
   const replica = volumeReplicaOf(state, volume.id);
   const keepsData =
     to !== undefined && pin.nodeIds.includes(to) && pin.isMissing !== true && pin.conflict === undefined;
   if (replica !== undefined && !keepsData)
     changeSet.change(
       to === undefined
-        ? { op: "put", kind: "volumeCopy", record: { ...replica, isAbandoned: true } }
-        : { op: "delete", kind: "volumeCopy", id: replica.id },
+        ? { op: "put", kind: "volumeReplica", record: { ...replica, isAbandoned: true } }
+        : { op: "delete", kind: "volumeReplica", id: replica.id },
     );
   if (!exists && !keepsData) for (const change of disownRepositories(state, volume.id)) changeSet.change(change);
   stopTasksOnOtherNodes(state, changeSet, volume, to, nowMs);

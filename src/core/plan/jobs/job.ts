@@ -30,15 +30,23 @@ export function planJob(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRun
 }
 
 /**
- * Returns the initial state of a new job. `followed` records the past successes of the jobs in its `after` list, so
- * that those successes trigger no run. `made` identifies the last deployment that started a run.
+ * Returns the initial state of a new job. `triggeringRuns` records the past successes of the jobs in its `after` list,
+ * so that those successes trigger no run. `deploymentKey` identifies the last deployment that started a run.
  */
 function initialJobState({ view }: PlanBuilder, { service }: ServiceSnapshot, spec: JobSpec): JobState {
   const handledSuccesses = view.successesOf(spec.after);
-  return { id: service.id, runs: 0, succeeded: 0, requested: 0, made: "", scheduleKey: "", followed: handledSuccesses };
+  return {
+    id: service.id,
+    lastRunNumber: 0,
+    lastSucceededRun: 0,
+    requested: 0,
+    deploymentKey: "",
+    scheduleKey: "",
+    triggeringRuns: handledSuccesses,
+  };
 }
 
-/** Removes runs beyond the history limit: first their tasks, then the run's record (the "forgetRun" step). */
+/** Removes runs beyond the history limit: first their tasks, then the run's record. */
 function planRunHistory(context: JobContext): void {
   const { builder, runs, spec, snapshot } = context;
   const endedRuns = runs.filter(({ state }) => state !== "running");
@@ -51,7 +59,7 @@ function planRunHistory(context: JobContext): void {
   for (const run of excessRuns) {
     const runTasks = snapshot.tasks.filter(({ record }) => record.run === run.number);
     for (const task of runTasks) if (task.hasEnded) pruneTask(builder, task);
-    if (runTasks.length === 0) builder.steps.push({ kind: "forgetRun", run });
+    if (runTasks.length === 0) builder.steps.push({ kind: "removeRun", run });
   }
   // The container of an ended task would block the deletion of volume data for as long as its run is kept.
   for (const task of snapshot.tasks) {

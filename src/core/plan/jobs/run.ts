@@ -26,7 +26,7 @@ export function createRun(
   run: Pick<JobRun, "cause" | "state" | "message"> & Partial<JobRun>,
   changes: Partial<JobState>,
 ): JobState {
-  const number = job.runs + 1;
+  const number = job.lastRunNumber + 1;
   const record: JobRun = {
     id: runKey(service.id, number),
     serviceId: service.id,
@@ -35,7 +35,7 @@ export function createRun(
     createdAtMs: builder.view.nowMs,
     ...run,
   };
-  const next: JobState = { ...job, ...changes, runs: number };
+  const next: JobState = { ...job, ...changes, lastRunNumber: number };
   builder.steps.push({ kind: "run", run: record, reason: run.message === "" ? run.cause : run.message });
   builder.steps.push({ kind: "job", job: next });
   return next;
@@ -90,9 +90,9 @@ export function finishRun(context: JobContext, run: JobRun, state: RunState, mes
   const { service, version } = snapshot;
   builder.steps.push({ kind: "run", run: { ...run, state, message, endedAtMs: builder.view.nowMs }, reason: message });
   if (state === "succeeded") {
-    builder.steps.push({ kind: "job", job: { ...job, succeeded: Math.max(job.succeeded, run.number) } });
+    builder.steps.push({ kind: "job", job: { ...job, lastSucceededRun: Math.max(job.lastSucceededRun, run.number) } });
     if (run.specVersion === version.version && !version.stable)
-      builder.steps.push({ kind: "stable", service, version: version.version });
+      builder.steps.push({ kind: "markStable", service, version: version.version });
   }
   stopRunTasks(
     context,
@@ -157,7 +157,7 @@ function describeFailure(view: ClusterView, { record, status }: EvaluatedTask): 
 /** Stops a task on a lost or draining node, so that it is replaced. */
 function stopIfNodeUnavailable(builder: PlanBuilder, task: EvaluatedTask): void {
   const { view } = builder;
-  const { desired, nodeId, onlyNode, withdrawal } = task.record;
+  const { desired, nodeId, onlyNode, deregistration } = task.record;
   if (desired !== "running" || nodeId === undefined) return;
   // A task that is bound to this node stays until the drain deadline.
   if (onlyNode !== undefined && (task.isOnLostNode || !isDrainDeadlinePassed(view, task))) return;
@@ -165,7 +165,7 @@ function stopIfNodeUnavailable(builder: PlanBuilder, task: EvaluatedTask): void 
   if (task.status?.exhausted === true && (hasSucceeded(task) || hasFailedPermanently(task))) return;
   if (task.isStranded && !view.isEngineDownFor(nodeId)) return;
   if (task.isOnLostNode) builder.stopGracefully(task, view.lostReason(task));
-  else if (mustLeaveDrainingNode(view, task) && withdrawal === undefined)
+  else if (mustLeaveDrainingNode(view, task) && deregistration === undefined)
     builder.stopGracefully(task, `${view.nodeName(nodeId)} is draining`);
 }
 
@@ -216,7 +216,8 @@ function failIfStartDeadlineMissed(context: JobContext, run: JobRun, tasks: read
   if (run.tickAtMs === undefined || tasks.length === 0) return false;
   if (tasks.some(({ record }) => record.nodeId !== undefined || record.desired !== "running")) return false;
   if (!builder.view.isDue(run.tickAtMs + spec.startingDeadlineMs)) return false;
-  const reason = tasks.find(({ record }) => record.waiting !== undefined)?.record.waiting ?? "no node was eligible";
+  const reason =
+    tasks.find(({ record }) => record.waitReason !== undefined)?.record.waitReason ?? "no node was eligible";
   finishRun(context, run, "failed", `it could not start within ${spec.startingDeadlineMs / 1_000} s: ${reason}`);
   return true;
 }

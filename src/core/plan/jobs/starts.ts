@@ -21,9 +21,9 @@ const SCHEDULE_RESOLUTION_MS = 1_000;
 const MAX_ACTIVE_RUNS = 50;
 
 /**
- * Starts at most one run, which becomes visible in the next planner pass. In the job state, `made` identifies the last
- * deployment that started a run, `followed` holds the handled successes of the jobs in the `after` list, and
- * `nextTickAtMs` is the next scheduled time.
+ * Starts at most one run, which becomes visible in the next planner pass. In the job state, `deploymentKey` identifies
+ * the last deployment that started a run, `triggeringRuns` holds the handled successes of the jobs in the `after` list,
+ * and `nextTickAtMs` is the next scheduled time.
  */
 export function planStarts(context: JobContext): void {
   const { builder, snapshot, spec, job } = context;
@@ -38,8 +38,8 @@ export function planStarts(context: JobContext): void {
   if (spec.schedule !== undefined) return planScheduledRun(context);
   if (spec.after.length > 0) return planRunAfterJobs(context);
   const currentDeploymentKey = deploymentKey(service, version);
-  if (currentDeploymentKey === job.made || builder.view.unmetDependency(snapshot) !== undefined) return;
-  startRun(context, "deployed", { made: currentDeploymentKey });
+  if (currentDeploymentKey === job.deploymentKey || builder.view.unmetDependency(snapshot) !== undefined) return;
+  startRun(context, "deployed", { deploymentKey: currentDeploymentKey });
 }
 
 function scheduleKeyOf({ spec }: JobContext, suspended: boolean): string {
@@ -63,7 +63,7 @@ function rescheduledState(context: JobContext, scheduleKey: string): JobState {
   const { nowMs } = builder.view;
   const { nextTickAtMs: _, ...rest } = job;
   if (scheduleKey === "suspended") return { ...rest, scheduleKey };
-  if (spec.schedule === undefined) return { ...rest, scheduleKey, followed: handledSuccesses(context) };
+  if (spec.schedule === undefined) return { ...rest, scheduleKey, triggeringRuns: handledSuccesses(context) };
   const handledTimes = runs
     .map(({ tickAtMs = 0 }) => tickAtMs)
     .filter((tickAtMs) => tickAtMs <= nowMs + MAX_CLOCK_SETBACK_MS);
@@ -75,8 +75,8 @@ function rescheduledState(context: JobContext, scheduleKey: string): JobState {
  * Returns the successes of `after` jobs that count as already handled. For a newly listed job, all earlier successes
  * count as handled. After a suspension, that applies to every listed job.
  */
-function handledSuccesses({ builder, spec, job }: JobContext): JobState["followed"] {
-  const previouslyHandled = job.scheduleKey === "suspended" ? {} : job.followed;
+function handledSuccesses({ builder, spec, job }: JobContext): JobState["triggeringRuns"] {
+  const previouslyHandled = job.scheduleKey === "suspended" ? {} : job.triggeringRuns;
   return { ...builder.view.successesOf(spec.after), ...previouslyHandled };
 }
 
@@ -145,10 +145,10 @@ function planRunAfterJobs(context: JobContext): void {
   const { builder, spec, job, runs } = context;
   const successes = builder.view.successesOf(spec.after);
   const entries = Object.entries(successes);
-  if (entries.length === 0 || !entries.every(([id, succeeded]) => succeeded > (job.followed[id] ?? 0))) return;
+  if (entries.length === 0 || !entries.every(([id, succeeded]) => succeeded > (job.triggeringRuns[id] ?? 0))) return;
   // While a run is active, leave the successes unhandled, so that they trigger a run later.
   if (spec.overlap === "forbid" && runs.some(({ state }) => state === "running")) return;
-  startRun(context, "after", { followed: successes });
+  startRun(context, "after", { triggeringRuns: successes });
 }
 
 function startRun(
@@ -160,7 +160,7 @@ function startRun(
   const { spec, runs, job } = context;
   const { service, version } = context.snapshot;
   const { view } = context.builder;
-  const number = job.runs + 1;
+  const number = job.lastRunNumber + 1;
   const activeRuns = runs.filter(({ state }) => state === "running");
   // A deployment cancels older runs, unless runs may overlap.
   const cancelsActiveRuns = spec.overlap === "replace" || (cause === "deployed" && spec.overlap === "forbid");

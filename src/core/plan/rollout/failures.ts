@@ -24,10 +24,7 @@ const FAILABLE_STATES: ReadonlySet<RolloutState> = new Set([
   "watching",
 ]);
 
-/**
- * Records new task failures, and fails the rollout if there are too many. `forgiven` is the number of failures that are
- * ignored because a user resumed the rollout. Returns true if it added a step.
- */
+/** Records new task failures, and fails the rollout if there are too many. Returns true if it added a step. */
 export function planFailures(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
@@ -43,7 +40,7 @@ export function planFailures(
   const currentFailures = failedTasks(builder.view, snapshot, rollout);
   const newFailures = currentFailures.filter(({ record }) => !knownFailureIds.includes(record.id));
   const failedTaskIds: readonly TaskId[] = [...knownFailureIds, ...newFailures.map(({ record }) => record.id)];
-  const failureCount = failedTaskIds.length - (rollout.forgiven ?? 0);
+  const failureCount = failedTaskIds.length - (rollout.ignoredFailures ?? 0);
   if (hasFailureAction && failureCount > 0 && failureCount > policy.maxFailureRatio * slotCount) {
     const reason = failureReason(builder.view, currentFailures.at(-1));
     failRollout(builder, snapshot, { ...rollout, failedTaskIds }, policy, reason);
@@ -96,11 +93,14 @@ function failRollout(
   const target = shouldRollBack ? lastGoodVersion(versionOf, rollout) : undefined;
   if (target === undefined) {
     const state: RolloutState = service.isRollback ? "rollback_paused" : "paused";
-    const pauseInfo = { from: rollout.state, atMs: nowMs, byHand: false };
-    // Mark all earlier resume requests (`asked`) as handled (`answered`), so that they do not end this pause.
-    const handledRequests = { promotions: rollout.answered?.promotions ?? 0, resumes: service.asked?.resumes ?? 0 };
+    const pauseInfo = { from: rollout.state, atMs: nowMs, isManual: false };
+    // Mark all earlier resume requests as handled, so that they do not end this pause.
+    const handledRequests = {
+      promotions: rollout.handledRequests?.promotions ?? 0,
+      resumes: service.rolloutRequest?.resumes ?? 0,
+    };
     builder.saveRollout(
-      { ...rollout, state, paused: pauseInfo, answered: handledRequests, message: `paused: ${reason}` },
+      { ...rollout, state, paused: pauseInfo, handledRequests, message: `paused: ${reason}` },
       reason,
     );
   } else {
@@ -119,13 +119,11 @@ function removeUnplacedTasks(builder: PlanBuilder, { tasks }: ServiceSnapshot, {
   }
 }
 
-/**
- * Records progress if more slots are done or the total (stored as `of`) has changed. Returns true if it added a step.
- */
+/** Records progress if more slots are done or the total has changed. Returns true if it added a step. */
 export function recordProgress(builder: PlanBuilder, rollout: Rollout, doneCount: number, total: number): boolean {
   const { progress } = rollout;
-  if (doneCount <= (progress?.done ?? 0) && [0, total].includes(progress?.of ?? 0)) return false;
-  const next: Rollout = { ...rollout, progress: { done: doneCount, of: total, atMs: builder.view.nowMs } };
+  if (doneCount <= (progress?.done ?? 0) && [0, total].includes(progress?.total ?? 0)) return false;
+  const next: Rollout = { ...rollout, progress: { done: doneCount, total, atMs: builder.view.nowMs } };
   builder.steps.push({ kind: "progress", rollout: next });
   return true;
 }
@@ -162,7 +160,7 @@ function describeWait(view: ClusterView, slots: readonly Slot[]): string {
   const { record, status, isActive } = task;
   const name = view.taskName(record);
   if (record.nodeId === undefined)
-    return `a node for ${name}${record.waiting === undefined ? "" : ` (${record.waiting})`}`;
+    return `a node for ${name}${record.waitReason === undefined ? "" : ` (${record.waitReason})`}`;
   const taskLabel = `${name} on ${view.nodeName(record.nodeId)}`;
   if (!isActive) return `${taskLabel} to stop`;
   const reason = status === undefined || status.reason === "" ? "" : `: ${status.reason}`;

@@ -60,17 +60,17 @@ export function planRollout(
 }
 
 /**
- * Whether the rollout waits for a dependency. If so, it is marked as blocked (`isHeld`), the reason is saved as its
- * message, and its timers stop. In `progress`, `of` is the total number of slots.
+ * Whether the rollout waits for a dependency. If so, it is marked as blocked, the reason is saved as its message, and
+ * its timers stop.
  */
 function waitsForDependency(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): boolean {
   const reason = builder.view.unmetDependency(snapshot);
   const message = reason ?? snapshot.service.changeReason;
-  if (rollout.message !== message && (reason !== undefined || rollout.isHeld === true)) {
-    const { isHeld: _, ...rest } = rollout;
-    const progress = { done: 0, of: 0, ...rollout.progress, atMs: builder.view.nowMs };
+  if (rollout.message !== message && (reason !== undefined || rollout.isBlocked === true)) {
+    const { isBlocked: _, ...rest } = rollout;
+    const progress = { done: 0, total: 0, ...rollout.progress, atMs: builder.view.nowMs };
     const record: Rollout =
-      reason === undefined ? { ...rest, message, progress } : { ...rollout, message, isHeld: true };
+      reason === undefined ? { ...rest, message, progress } : { ...rollout, message, isBlocked: true };
     builder.saveRollout(record, message);
     // The next planner pass continues with the new record.
     return true;
@@ -146,7 +146,7 @@ function isBatchDue(builder: PlanBuilder, rollout: Rollout, policy: UpdatePolicy
   if (progress.changing.length > 0) return false;
   if (rollout.batchDoneAtMs !== undefined) return view.isDue(rollout.batchDoneAtMs + policy.delayMs);
   if (progress.done.length + progress.failed.length === 0) return true;
-  view.isDue(view.nowMs + policy.delayMs);
+  view.planAgainAt(view.nowMs + policy.delayMs);
   builder.saveRollout(
     { ...rollout, batchDoneAtMs: view.nowMs },
     `a batch is done; the next starts in ${policy.delayMs / 1_000} s`,
@@ -192,7 +192,7 @@ function converge(
     return;
   }
   const message = `every task is healthy; monitoring for ${policy.monitorMs / 1_000} s`;
-  builder.view.isDue(nowMs + policy.monitorMs);
+  builder.view.planAgainAt(nowMs + policy.monitorMs);
   builder.saveRollout({ ...rollout, state: "watching", convergedAtMs: nowMs, message }, message);
 }
 
@@ -213,7 +213,7 @@ function finishMonitoring(
 
 /**
  * Completes the rollout. The version becomes stable if it had no failures except those that a user dismissed by
- * resuming (`forgiven`).
+ * resuming.
  */
 function complete(
   builder: PlanBuilder,
@@ -225,9 +225,9 @@ function complete(
   const { nowMs } = builder.view;
   const convergedAtMs = rollout.convergedAtMs ?? nowMs;
   builder.saveRollout({ ...rollout, state, message, convergedAtMs, completedAtMs: nowMs }, message);
-  const isClean = rollout.failedTaskIds.length <= (rollout.forgiven ?? 0) || rollout.fromVersion === undefined;
+  const isClean = rollout.failedTaskIds.length <= (rollout.ignoredFailures ?? 0) || rollout.fromVersion === undefined;
   if (isClean && versionOf(rollout.toVersion)?.stable === false)
-    builder.steps.push({ kind: "stable", service, version: rollout.toVersion });
+    builder.steps.push({ kind: "markStable", service, version: rollout.toVersion });
 }
 
 /**

@@ -1,7 +1,6 @@
 // Starts a rollout, and pauses or resumes it on request. Canary and blue-green updates start with a trial phase, in
-// which new tasks run alongside the old ones; rollbacks and forced restarts skip it. `service.asked` holds the user's
-// requests, and `rollout.answered` counts those already handled. In `progress`, `of` is the total number of slots.
-// Pure.
+// which new tasks run alongside the old ones; rollbacks and forced restarts skip it. `service.rolloutRequest` holds the
+// user's requests, and `rollout.handledRequests` counts those already handled. Pure.
 
 import { runsBothVersions, isPaused, phaseOf } from "../../facts/rollouts.ts";
 import type { Rollout, RolloutState } from "../../model/rollout.ts";
@@ -14,8 +13,8 @@ export function startRollout(snapshot: ServiceSnapshot, nowMs: number): Rollout 
   const { service, rollout } = snapshot;
   if (runsBothVersions(rollout) && !isCurrentRollout(snapshot) && isCarriedOver(snapshot, rollout)) {
     // A trial restarts its timers, because the new change may configure other durations.
-    const { answered: _handledRequests, healthySinceMs: _since, ...rest } = rollout;
-    const progress = { done: 0, of: 0, ...rollout.progress, atMs: nowMs };
+    const { handledRequests: _handledRequests, healthySinceMs: _since, ...rest } = rollout;
+    const progress = { done: 0, total: 0, ...rollout.progress, atMs: nowMs };
     return { ...rest, toVersion: service.version, message: service.changeReason, progress };
   }
   const fromVersion = previousVersionOf(snapshot);
@@ -73,16 +72,16 @@ export function isPausable({ state, fromVersion }: Rollout): boolean {
  * service.
  */
 export function applyRequests(builder: PlanBuilder, { service }: ServiceSnapshot, rollout: Rollout): boolean {
-  const { asked: requests } = service;
+  const { rolloutRequest: requests } = service;
   if (!isPaused(rollout)) {
     if (requests?.paused !== true || !isPausable(rollout)) return false;
     pause(builder, rollout);
     return true;
   }
   const shouldResume =
-    rollout.paused?.byHand === true
+    rollout.paused?.isManual === true
       ? requests?.paused !== true
-      : requests?.paused !== true && (requests?.resumes ?? 0) > (rollout.answered?.resumes ?? 0);
+      : requests?.paused !== true && (requests?.resumes ?? 0) > (rollout.handledRequests?.resumes ?? 0);
   if (shouldResume) resume(builder, rollout, requests?.resumes ?? 0);
   return shouldResume;
 }
@@ -93,7 +92,7 @@ function pause(builder: PlanBuilder, rollout: Rollout): void {
     {
       ...rollout,
       state: rollout.state === "rolling_back" ? "rollback_paused" : "paused",
-      paused: { from: rollout.state, atMs: builder.view.nowMs, byHand: true },
+      paused: { from: rollout.state, atMs: builder.view.nowMs, isManual: true },
       message: reason,
     },
     reason,
@@ -106,14 +105,14 @@ const STATE_LABELS: Partial<Readonly<Record<RolloutState, string>>> = {
 };
 
 /**
- * Resumes a rollout. The paused time does not count towards its timers. `byHand` is true if a user paused it. Otherwise
- * a failure paused it, and the failures so far are ignored from now on (`forgiven` is their number).
+ * Resumes a rollout. The paused time does not count towards its timers. `isManual` is true if a user paused it. Otherwise
+ * a failure paused it, and the failures so far are ignored from now on (`ignoredFailures` is their number).
  */
 function resume(builder: PlanBuilder, rollout: Rollout, resumes: number): void {
   const { nowMs } = builder.view;
   const { paused, healthySinceMs: _since, progress, ...rest } = rollout;
   const pausedMs = nowMs - (paused?.atMs ?? nowMs);
-  const isManualPause = paused?.byHand === true;
+  const isManualPause = paused?.isManual === true;
   // A rollout that exceeded its progress deadline gets the full time again.
   const countedSinceMs = progress?.atMs ?? rest.promotedAtMs ?? rest.startedAtMs;
   const atMs = isManualPause ? countedSinceMs + pausedMs : nowMs;
@@ -127,9 +126,9 @@ function resume(builder: PlanBuilder, rollout: Rollout, resumes: number): void {
       ...rest,
       ...promotionTime,
       state: phaseOf(rollout),
-      progress: { done: 0, of: 0, ...progress, atMs },
-      ...(isManualPause ? {} : { forgiven: rollout.failedTaskIds.length }),
-      answered: { promotions: rollout.answered?.promotions ?? 0, resumes },
+      progress: { done: 0, total: 0, ...progress, atMs },
+      ...(isManualPause ? {} : { ignoredFailures: rollout.failedTaskIds.length }),
+      handledRequests: { promotions: rollout.handledRequests?.promotions ?? 0, resumes },
       message,
     },
     message,

@@ -109,7 +109,7 @@ export function planWeights(builder: PlanBuilder, snapshot: ServiceSnapshot): vo
     (task) => task.isActive && weightOf(snapshot, task) !== task.record.weight,
   );
   for (const [weight, tasks] of Map.groupBy(tasksWithWrongWeight, (task) => weightOf(snapshot, task)))
-    builder.steps.push({ kind: "weigh", taskIds: tasks.map(({ record }) => record.id), weight });
+    builder.steps.push({ kind: "setWeight", taskIds: tasks.map(({ record }) => record.id), weight });
 }
 
 function weightOf({ rollout, version }: ServiceSnapshot, { isCurrent }: EvaluatedTask): number {

@@ -48,17 +48,11 @@ export function planTrial(
   }
 }
 
-/**
- * Resets the healthy timer, because a new task has stopped working. In `progress`, `of` is the total number of new
- * tasks.
- */
+/** Resets the healthy timer, because a new task has stopped working. */
 function resetHealthyTimer(builder: PlanBuilder, rollout: Rollout, workingCount: number, total: number): void {
   const { healthySinceMs: _since, ...rest } = rollout;
   const message = `${workingCount} of ${total} new tasks are healthy: the wait starts again when all are`;
-  builder.saveRollout(
-    { ...rest, message, progress: { done: workingCount, of: total, atMs: builder.view.nowMs } },
-    message,
-  );
+  builder.saveRollout({ ...rest, message, progress: { done: workingCount, total, atMs: builder.view.nowMs } }, message);
 }
 
 function startHealthyTimer(builder: PlanBuilder, rollout: Rollout, { strategy }: UpdatePolicy, total: number): void {
@@ -69,7 +63,7 @@ function startHealthyTimer(builder: PlanBuilder, rollout: Rollout, { strategy }:
     holdMs === undefined
       ? `${healthText}; it waits to be promoted`
       : `${healthText}; it ${action} ${describeDelay(holdMs)}`;
-  const progress = { done: total, of: total, atMs: builder.view.nowMs };
+  const progress = { done: total, total, atMs: builder.view.nowMs };
   builder.saveRollout({ ...rollout, message, progress, healthySinceMs: builder.view.nowMs }, message);
 }
 
@@ -103,17 +97,17 @@ export function planSwitched(
   if (!isRequested && !builder.view.isDue((rollout.promotedAtMs ?? rollout.startedAtMs) + keepMs)) return;
   const message = "the old tasks are not kept any longer";
   // The retention time of the old tasks does not count towards the progress deadline.
-  const progress = { done: 0, of: 0, atMs: builder.view.nowMs };
+  const progress = { done: 0, total: 0, atMs: builder.view.nowMs };
   const next: Rollout = { ...markPromotionHandled(snapshot, rollout), state: "updating", message, progress };
   builder.saveRollout(next, message);
 }
 
-/** Whether users have requested (`asked`) more promotions than the rollout has handled (`answered`). */
+/** Whether users have requested more promotions than the rollout has handled. */
 function isPromotionRequested({ service }: ServiceSnapshot, rollout: Rollout): boolean {
-  return (service.asked?.promotions ?? 0) > (rollout.answered?.promotions ?? 0);
+  return (service.rolloutRequest?.promotions ?? 0) > (rollout.handledRequests?.promotions ?? 0);
 }
 
 function markPromotionHandled({ service }: ServiceSnapshot, rollout: Rollout): Rollout {
-  const promotions = service.asked?.promotions ?? 0;
-  return { ...rollout, answered: { resumes: rollout.answered?.resumes ?? 0, promotions } };
+  const promotions = service.rolloutRequest?.promotions ?? 0;
+  return { ...rollout, handledRequests: { resumes: rollout.handledRequests?.resumes ?? 0, promotions } };
 }

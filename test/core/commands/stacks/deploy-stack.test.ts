@@ -162,7 +162,7 @@ describe("stack deploy", () => {
   test("a deploy does not warn about the leftover volume that keeps the data replaced by a volume import", () => {
     const state = initialState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "store", { volume: "shop_data" })])));
-    for (const volume of state.volume.values()) state.volume.set(volume.id, { ...volume, replacedIn: "shop_other" });
+    for (const volume of state.volume.values()) state.volume.set(volume.id, { ...volume, originalName: "shop_other" });
     expect(run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")]))).result.warnings).toEqual([]);
   });
 });
@@ -353,7 +353,7 @@ describe("configs", () => {
     run(state, deployStack(mounting(contents("b"))));
     const planned = (): readonly string[] => {
       const { steps } = plan({ ...new WorldModel().world(), state }, 2_000, idSourceFrom("x"), createCalendar());
-      return steps.flatMap((step) => (step.kind === "dropConfigs" ? step.ids : []));
+      return steps.flatMap((step) => (step.kind === "removeConfigs" ? step.ids : []));
     };
     expect(planned(), "a rollback would need it").toEqual([]);
     for (let at = 0; at < 12; at++) run(state, deployStack(mounting(contents(`v${at}`))));

@@ -64,7 +64,7 @@ describe("rejoin of a removed host", () => {
     shop.remove(shop.dataNode);
     expect(joinedAgain(shop, true)).toEqual(["data"]);
     expect(shop.place).toBe("back");
-    expect(shop.pin).toEqual({ id: shop.pin?.id, nodeIds: ["back"], madeOn: ["back"] });
+    expect(shop.pin).toEqual({ id: shop.pin?.id, nodeIds: ["back"], createdOnNodeIds: ["back"] });
     expect(shop.world.state.removedNode.size).toBe(0);
   });
 
@@ -101,7 +101,11 @@ describe("volume forget", () => {
     expect(shop.place).toBe(shop.dataNode);
     shop.forget();
     expect(shop.place).toBe(shop.other);
-    expect(shop.pin).toMatchObject({ nodeIds: [shop.other], madeOn: [shop.other], old: [shop.dataNode] });
+    expect(shop.pin).toMatchObject({
+      nodeIds: [shop.other],
+      createdOnNodeIds: [shop.other],
+      staleNodeIds: [shop.dataNode],
+    });
     shop.world.reconnect(shop.dataNode);
     shop.settle();
     shop.world.lose(shop.other);

@@ -87,7 +87,7 @@ describe("per-replica volumes", () => {
     shop.world.lose(shop.world.state.node.get(home)?.id ?? expect.fail("no home"));
     shop.settle();
     expect(shop.running).toEqual([`shop_data.2 ${shop.volumeNodes["shop_data.2"]}`]);
-    const waiting = [...shop.world.state.task.values()].find(({ slot }) => slot === 1)?.waiting;
+    const waiting = [...shop.world.state.task.values()].find(({ slot }) => slot === 1)?.waitReason;
     expect(waiting).toBe(`volume shop_data.1: its data is on ${home}, which is down`);
   });
 

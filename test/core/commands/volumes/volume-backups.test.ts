@@ -90,7 +90,7 @@ class ShopWithBackups extends Shop {
 test("a backup schedule starts when it is deployed, and a single backup catches up on several missed ones", () => {
   const shop = new ShopWithBackups({ schedule: HOURLY });
   expect(shop.record.run).toBeUndefined();
-  expect(nextDueMs(shop.world.state, shop.world.nowMs)).toBe(shop.record.due?.backup?.atMs);
+  expect(nextDueMs(shop.world.state, shop.world.nowMs)).toBe(shop.record.nextRuns?.backup?.atMs);
   shop.startDue(HOUR_MS);
   expect(shop.stage).toBe("backup");
   const first = shop.record.run;
@@ -101,8 +101,8 @@ test("a backup schedule starts when it is deployed, and a single backup catches 
   expect(shop.record.run?.id).not.toBe(first?.id);
   shop.completeBackup("bb");
   shop.startDue();
-  expect([shop.stage, shop.record.last?.snapshot]).toEqual(["none", "bb"]);
-  expect(shop.record.due?.backup?.atMs).toBeGreaterThan(shop.world.nowMs);
+  expect([shop.stage, shop.record.lastBackup?.snapshot]).toEqual(["none", "bb"]);
+  expect(shop.record.nextRuns?.backup?.atMs).toBeGreaterThan(shop.world.nowMs);
 });
 
 test("when a wrong clock has scheduled the next backup far in the future, the time is corrected", () => {
@@ -110,7 +110,7 @@ test("when a wrong clock has scheduled the next backup far in the future, the ti
   shop.startDue(1_000 * HOUR_MS);
   shop.completeBackup("aa");
   shop.startDue(-999 * HOUR_MS);
-  expect(shop.record.due?.backup?.atMs).toBeLessThanOrEqual(shop.world.nowMs + HOUR_MS);
+  expect(shop.record.nextRuns?.backup?.atMs).toBeLessThanOrEqual(shop.world.nowMs + HOUR_MS);
 });
 
 test("a volume backup waits while its node is lost, and a single event reports it as overdue after more than an hour", () => {
@@ -131,13 +131,13 @@ test("a failing volume backup is attempted three times in total, but a permanent
     shop.run(() => recordRunFailure(currentRun, "no room", false)(shop.world.state));
     expect(shop.stage).toBe(left);
   }
-  expect(shop.record.failed?.backup?.message).toBe("no room");
+  expect(shop.record.lastFailures?.backup?.message).toBe("no room");
   shop.backUp();
   shop.run(() => recordRunFailure(shop.currentRun, "no password", true)(shop.world.state));
-  expect([shop.stage, shop.record.failed?.backup?.message]).toEqual(["none", "no password"]);
+  expect([shop.stage, shop.record.lastFailures?.backup?.message]).toEqual(["none", "no password"]);
   shop.backUp();
   shop.completeBackup("aa");
-  expect(shop.record.failed).toBeUndefined();
+  expect(shop.record.lastFailures).toBeUndefined();
 });
 
 test("a volume restore supersedes a running backup, but a backup cannot supersede a running restore", () => {
@@ -160,7 +160,7 @@ test("a volume restore supersedes a running backup, but a backup cannot supersed
       description: "",
     })(shop.world.state),
   );
-  expect([shop.stage, shop.record.last?.snapshot]).toEqual(["restore", "aa"]);
+  expect([shop.stage, shop.record.lastBackup?.snapshot]).toEqual(["restore", "aa"]);
   shop.run((_state, context) =>
     recordRestoreStaged(shop.currentRun, { worldOf, isConnected: isInContact }, context)(shop.world.state),
   );
@@ -184,7 +184,7 @@ test("a volume whose node is lost can be restored to another node, and is then p
   shop.run((_state, context) =>
     recordRestoreStaged(shop.currentRun, { worldOf, isConnected: isInContact }, context)(shop.world.state),
   );
-  expect(shop.pin).toMatchObject({ nodeIds: [shop.other], old: [shop.dataNode] });
+  expect(shop.pin).toMatchObject({ nodeIds: [shop.other], staleNodeIds: [shop.dataNode] });
   // Meanwhile no task starts on an empty volume.
   shop.settle();
   expect(shop.place).toBe("volume data gets new data");
@@ -232,7 +232,7 @@ test("starting a backup to a damaged repository gives a warning, which is cleare
     return event?.message;
   };
   expect(backUpTo("x")).toMatch(/done; warning: the repository is damaged.*restic check --read-data/);
-  expect([backUpTo("y"), shop.record.failed]).toEqual(["volume data is backed up: done", undefined]);
+  expect([backUpTo("y"), shop.record.lastFailures]).toEqual(["volume data is backed up: done", undefined]);
 });
 
 test.each([
@@ -245,9 +245,9 @@ test.each([
     shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf: shop.worldOf, isConnected: shop.isInContact }));
     shop.run(recordRunFailure(shop.currentRun, message, true));
     shop.startDue(23 * HOUR_MS);
-    expect(shop.record.failed?.restore).toBeDefined();
+    expect(shop.record.lastFailures?.restore).toBeDefined();
     shop.startDue(HOUR_MS);
-    expect(shop.record.failed !== undefined).toBe(isKept);
+    expect(shop.record.lastFailures !== undefined).toBe(isKept);
   },
 );
 

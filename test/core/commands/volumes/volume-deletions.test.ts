@@ -20,7 +20,7 @@ import { Shop } from "../shop-with-data.ts";
 const REMOVE = removeStack({ name: "shop", volumes: true });
 
 function copiesOf({ world }: Shop): readonly PendingDataDeletion[] {
-  return world.state.volumeDeletion.get("data")?.copies ?? [];
+  return world.state.volumeDeletion.get("data")?.targets ?? [];
 }
 
 describe("stack removal with volumes", () => {
@@ -121,14 +121,19 @@ describe("stale volume data", () => {
     shop.world.lose(shop.dataNode);
     shop.world.lose(shop.other);
     shop.forget();
-    expect(shop.pin).toMatchObject({ nodeIds: [], old: [shop.dataNode] });
+    expect(shop.pin).toMatchObject({ nodeIds: [], staleNodeIds: [shop.dataNode] });
     shop.run(removeStaleData("data"));
     expect(copiesOf(shop)).toEqual([{ nodeId: shop.dataNode, wasUsed: true }]);
     shop.run(recordDataDeleted("data", shop.dataNode, true));
     shop.world.reconnect(shop.dataNode);
     shop.settle();
     expect(shop.place).toBe(shop.dataNode);
-    expect(shop.pin).toEqual({ id: shop.pin?.id, nodeIds: [shop.dataNode], madeOn: [shop.dataNode], isRenewed: true });
+    expect(shop.pin).toEqual({
+      id: shop.pin?.id,
+      nodeIds: [shop.dataNode],
+      createdOnNodeIds: [shop.dataNode],
+      hasReplacedData: true,
+    });
   });
 
   test("a volume's outdated data on a node can be deleted once the task that used it there has ended", () => {

@@ -49,11 +49,15 @@ describe("volume move", () => {
     shop.run(beginCutover(transfer.id, worldOf(shop), shop.world.nowMs));
     expect(stage(shop)).toBe("wait");
     shop.settle();
-    expect([stage(shop), shop.place]).toEqual(["place", `volume data moves to ${shop.other}`]);
+    expect([stage(shop), shop.place]).toEqual(["activate", `volume data moves to ${shop.other}`]);
     shop.run(completeTransfer(transfer.id));
     shop.settle();
     expect([stage(shop), shop.place]).toEqual(["none", shop.other]);
-    expect(shop.pin).toMatchObject({ nodeIds: [shop.other], madeOn: [shop.other], old: [shop.dataNode] });
+    expect(shop.pin).toMatchObject({
+      nodeIds: [shop.other],
+      createdOnNodeIds: [shop.other],
+      staleNodeIds: [shop.dataNode],
+    });
   });
 
   test("a volume move stops the service's only task without draining its connections", () => {
@@ -68,7 +72,7 @@ describe("volume move", () => {
     const transfer = startMove(shop);
     hold(shop, transfer);
     shop.world.useOldAgent(shop.dataNode, 4);
-    expect(stage(shop)).toBe("release");
+    expect(stage(shop)).toBe("unlock");
     shop.run(recordTransferFailure(transfer.id, "too old"));
     expect(stage(shop)).toBe("wait");
     shop.run(endTransfer(transfer.id, "cancelled"));
@@ -91,7 +95,7 @@ describe("volume move", () => {
     const transfer = startMove(shop);
     hold(shop, transfer);
     shop.world.lose(shop.other);
-    expect(stage(shop)).toBe("release");
+    expect(stage(shop)).toBe("unlock");
     shop.run(recordTransferFailure(transfer.id, "away"));
     expect(stage(shop)).toBe("wait");
     shop.forget(shop.dataNode);
@@ -125,11 +129,11 @@ test("imported data replaces the data of a volume while its service is stopped",
   shop.run(importVolume({ ref: "data", worldOf: worldOf(shop) }));
   expect(stage(shop)).toBe("wait");
   shop.settle();
-  expect([stage(shop), shop.place]).toEqual(["place", "volume data gets new data"]);
+  expect([stage(shop), shop.place]).toEqual(["activate", "volume data gets new data"]);
   const [transfer] = shop.world.state.volumeTransfer.values();
   if (transfer === undefined) expect.fail("nothing arrives");
   shop.run(recordTransferFailure(transfer.id, "no answer"));
-  expect(stage(shop)).toBe("place");
+  expect(stage(shop)).toBe("activate");
   shop.run(completeTransfer(transfer.id));
   shop.settle();
   expect(shop.place).toBe(shop.dataNode);

@@ -132,7 +132,7 @@ describe("a job without a schedule", () => {
   test("a job task that fits on no node waits with a reason, and is placed once a node is available", () => {
     const jobs = new Jobs(0);
     jobs.job("seed");
-    expect(jobs.live("seed")).toMatchObject([{ waiting: expect.stringContaining("there are no nodes") }]);
+    expect(jobs.live("seed")).toMatchObject([{ waitReason: expect.stringContaining("there are no nodes") }]);
     jobs.node("late");
     jobs.planUntilIdle();
     expect(jobs.live("seed").map((task) => task.nodeId)).toEqual(["late"]);
@@ -265,7 +265,7 @@ test("the task of an ended job run is removed when its container blocks the dele
   jobs.state.task.set(task.id, { ...task, volumes: ["data"] });
   jobs.advance(MINUTE_MS);
   expect(jobs.state.task.get(task.id)?.desired).not.toBe("remove");
-  jobs.state.volumeDeletion.set("data", { id: "data", copies: [{ nodeId: task.nodeId }], askedAtMs: 0 });
+  jobs.state.volumeDeletion.set("data", { id: "data", targets: [{ nodeId: task.nodeId }], requestedAtMs: 0 });
   jobs.advance(MINUTE_MS);
   expect(jobs.state.task.get(task.id)?.desired).toBe("remove");
   expect(jobs.states("seed")).toEqual(["1 succeeded"]);

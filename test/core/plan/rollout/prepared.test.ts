@@ -67,7 +67,9 @@ describe("stop-first updates", () => {
     update(world, three);
     let atOnce = 0;
     world.run(20_000, () => {
-      const isReplacing = world.tasks("web").some((task) => task.desired === "shutdown" && task.released !== true);
+      const isReplacing = world
+        .tasks("web")
+        .some((task) => task.desired === "shutdown" && task.isAddressReleased !== true);
       if (isReplacing) atOnce = Math.max(atOnce, prepared(world).length);
       expect(prepared(world).length).toBeLessThanOrEqual(2);
       expect(world.running("web").length).toBeGreaterThanOrEqual(2);
@@ -166,7 +168,7 @@ describe("stop-first updates", () => {
     expect(versions(world)).toEqual([2]);
     world.run(12_000);
     const [now] = world.live("web");
-    expect([now?.onlyPrepare, now?.startsAfter, now?.waiting]).toEqual([undefined, undefined, undefined]);
+    expect([now?.onlyPrepare, now?.startsAfter, now?.waitReason]).toEqual([undefined, undefined, undefined]);
   });
 
   test("update parallelism is respected even when a newer update replaces a task that was created in advance and is about to start", () => {
@@ -242,7 +244,7 @@ describe("the last serving task", () => {
 
   test("with a drain time configured, a stop-first update stops routing to a service's last working task and waits for its open connections", () => {
     const { world, old } = stopping(5_000);
-    expect(old.withdrawal).toBeDefined();
+    expect(old.deregistration).toBeDefined();
     expect(endpointStatesOf(world.state, [old], false)).toEqual(["out"]);
     expect(taskAssignment(world.state, old).drainMs).toBe(5_000);
   });

@@ -116,7 +116,7 @@ describe("progress deadline", () => {
     world.deploy("db", { kind: "replicated", replicas: 1 }, template({ image: "db:2", settleMs: 45_000 }));
     world.deploy("web", four, template({ image: "web:v2" }), late, {}, dependsOn);
     world.run(40_000);
-    expect(rollout(world)).toMatchObject({ state: "trial", isHeld: true });
+    expect(rollout(world)).toMatchObject({ state: "trial", isBlocked: true });
     world.run(60_000);
     expect(rollout(world).state).toBe("completed");
     expectSteadyState(world);

@@ -74,7 +74,7 @@ describe("in-place changes of resource limits", () => {
     expect(world.live("web").filter(({ id }) => before.includes(id))).toHaveLength(1);
     expect(world.running("web").some(({ nodeId }) => nodeId === "n3")).toBe(true);
     const waiting = world.live("web").filter(({ nodeId }) => nodeId === undefined);
-    expect(waiting.every(({ waiting: reason }) => reason !== undefined)).toBe(true);
+    expect(waiting.every(({ waitReason: reason }) => reason !== undefined)).toBe(true);
     expectSteadyState(world);
   });
 
@@ -101,7 +101,7 @@ describe("in-place changes of resource limits", () => {
     world.deploy("other", replicated(1), sized(0.5, 0, 2, "other:1"));
     world.planUntilIdle();
     expect(world.live("web").map(({ specVersion }) => specVersion)).toEqual([2]);
-    expect(world.live("other").map(({ waiting }) => waiting)).toEqual(["1 node lacks 2 CPUs free"]);
+    expect(world.live("other").map(({ waitReason }) => waitReason)).toEqual(["1 node lacks 2 CPUs free"]);
     world.run(5_000);
     expect(world.running("other")).toHaveLength(1);
     world.run(15_000);

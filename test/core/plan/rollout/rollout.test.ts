@@ -149,7 +149,7 @@ describe("availability during a rollout", () => {
     const world = running();
     world.deploy("web", three, template({ image: "web:v2", placement: ON_SSD }));
     world.run(10_000, () => expect(world.running("web").length).toBe(3));
-    expect(world.live("web").find((task) => task.specVersion === 2)?.waiting).toBe("3 nodes lack label disk=ssd");
+    expect(world.live("web").find((task) => task.specVersion === 2)?.waitReason).toBe("3 nodes lack label disk=ssd");
     world.node("n4", { disk: "ssd" });
     world.run(40_000);
     expect(versions(world)).toEqual([2, 2, 2]);

@@ -64,7 +64,7 @@ describe("updates of a task that writes to a volume", () => {
     world.deploy("store", one, template({ image: "store:v2", volume: "data" }));
     world.run(2_000);
     const waiting = (): readonly (string | undefined)[] =>
-      world.live("store").flatMap(({ nodeId, waiting: reason }) => (nodeId === undefined ? [reason] : []));
+      world.live("store").flatMap(({ nodeId, waitReason: reason }) => (nodeId === undefined ? [reason] : []));
     expect(waiting()).toEqual(["volume data: its data is on n1, which is paused"]);
     world.presence.set(home, "silent");
     world.planUntilIdle();
@@ -86,7 +86,7 @@ describe("updates of a task that writes to a volume", () => {
     world.deploy("store", one, template({ image: "store:v1", volume: "data" }));
     world.planUntilIdle();
     const [next] = world.live("store");
-    expect(next).toMatchObject({ specVersion: 3, waiting: "store.1 on n1 stops first", waitsFor: "task" });
+    expect(next).toMatchObject({ specVersion: 3, waitReason: "store.1 on n1 stops first", waitsFor: "task" });
     expect(next?.nodeId).toBeUndefined();
     world.run(12_000);
     expect(world.running("store").map((task) => task.specVersion)).toEqual([3]);
@@ -124,7 +124,7 @@ describe("updates of a task that writes to a volume", () => {
     world.deploy("store", one, template({ image: "store:v3", volume: "data" }));
     world.planUntilIdle();
     const next = world.live("store").find(({ specVersion }) => specVersion === 3);
-    expect(next).toMatchObject({ replaces: first?.id, waiting: "store.1 on n1 stops first" });
+    expect(next).toMatchObject({ replaces: first?.id, waitReason: "store.1 on n1 stops first" });
     expect(next?.nodeId).toBeUndefined();
     world.run(12_000);
     expect(world.running("store").map((task) => task.specVersion)).toEqual([3]);

@@ -275,8 +275,8 @@ describe("blue-green updates", () => {
     world.deploy("web", four, template({ image: "web:v2", resources }), update);
     world.run(20_000);
     expect(tasksOfVersion(world, 2).filter((task) => task.nodeId === undefined)).toMatchObject([
-      { waiting: "3 nodes lack 2 CPUs free" },
-      { waiting: "3 nodes lack 2 CPUs free" },
+      { waitReason: "3 nodes lack 2 CPUs free" },
+      { waitReason: "3 nodes lack 2 CPUs free" },
     ]);
     world.run(60_000);
     expect(rollout(world).message).toMatch(/^paused: no progress for 60 s: it waited for a node for web/);
@@ -291,7 +291,7 @@ describe("blue-green updates", () => {
     const [one] = tasksOfVersion(world, 2);
     if (one === undefined) expect.fail("no new task");
     world.run(10_000, () => world.status(one.id, { state: "starting" }));
-    expect(rollout(world)).toMatchObject({ state: "trial", progress: { done: 3, of: 4 } });
+    expect(rollout(world)).toMatchObject({ state: "trial", progress: { done: 3, total: 4 } });
     expect(weights(world, 1)).toEqual([100, 100, 100, 100]);
     world.status(one.id, { state: "running", healthy: true });
     world.run(1_000);

@@ -14,7 +14,7 @@ export type LeavingNodesInput = {
   readonly sendMovingCount: (id: NodeId, tasks: number) => void;
 };
 
-export class LeavingNodes {
+export class ShuttingDownNodes {
   readonly #input: LeavingNodesInput;
   #ids: ReadonlySet<NodeId> = new Set();
   /** The nodes that are waiting for their tasks to move, with the last count sent to each. */
@@ -32,9 +32,9 @@ export class LeavingNodes {
   }
 
   /** Records whether a node's host is shutting down. Run the planner afterwards. */
-  setLeaving(id: NodeId, isLeaving: boolean): void {
+  setLeaving(id: NodeId, isShuttingDown: boolean): void {
     const otherIds = [...this.#ids].filter((other) => other !== id);
-    if (isLeaving) {
+    if (isShuttingDown) {
       this.#lastSentCounts.set(id, undefined);
       if (!this.#ids.has(id)) this.#unannounced.add(id);
       this.#ids = new Set([...otherIds, id]);
