@@ -8,6 +8,7 @@ export default defineConfig({
     ...lab.test,
     include: ["test/lab/kernel/*.test.ts"],
     globalSetup: ["test/lab/kernel/global-setup.ts"],
+    bail: 1,
     testTimeout: 3_600_000,
     hookTimeout: 3_600_000,
   },
