@@ -34,3 +34,9 @@ test("a reinstallation keeps the previous coordinator options and changes only t
     "--acme-ca": "/root/ca.pem",
   });
 });
+
+test("systemd restarts the coordinator without limit, and the OOM killer picks containers first", () => {
+  const [unitSection, serviceSection] = renderUnit("/usr/local/bin/davit").split("[Service]");
+  expect(unitSection).toContain("StartLimitIntervalSec=0");
+  expect(serviceSection).toMatch(/^Restart=always$[^]*^OOMScoreAdjust=-\d+$/m);
+});

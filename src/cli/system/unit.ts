@@ -44,6 +44,16 @@ WantedBy=multi-user.target
 `;
 }
 
+/**
+ * Adds the settings that the units of 0.2.0 and earlier lack. An upgrade writes a drop-in, because the unit may hold
+ * the user's options.
+ */
+export const RESTART_DROP_IN = {
+  path: `/etc/systemd/system/${UNIT_NAME}.d/10-davit-restart.conf`,
+  mode: 0o644,
+  content: "# Written by davit upgrade.\n[Unit]\nStartLimitIntervalSec=0\n[Service]\nOOMScoreAdjust=-800\n",
+} as const;
+
 /** Renders the options file. Throws `invalid_input` for values that systemd would split or change. */
 export function renderOptions(flags: UpFlags): string {
   const args = flagsToArgs(flags);

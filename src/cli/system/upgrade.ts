@@ -17,6 +17,7 @@ import {
   type CoordinatorHost,
   readSupportedFormats,
   inspectCoordinator,
+  removeStartLimit,
   restartCoordinator,
   startCoordinator,
   downgradeCoordinator,
@@ -147,6 +148,7 @@ async function upgradeCoordinator(
     const { packBinary, uploadBinary } = await import("../../ssh/bootstrap/binary.ts");
     await uploadBinary(shell, facts.binary, await packBinary(path));
   }
+  await removeStartLimit(shell, facts);
   if (step === "none") return printInfo(context, "coordinator  nothing to do: it has this version");
   printInfo(context, "coordinator  restart: containers and nodes keep running …");
   await restartCoordinator(shell, facts);

@@ -4,10 +4,11 @@
 
 import { execFile } from "node:child_process";
 import { DavitError } from "../../core/model/errors.ts";
-import type { ExecResult, HostCommands } from "../../ports/host-shell.ts";
+import type { ExecOptions, ExecResult, HostCommands } from "../../ports/host-shell.ts";
 import type { CoordinatorAddress } from "../connect.ts";
-import { DATA_DIR, OPTIONS_FILE } from "../system/unit.ts";
+import { DATA_DIR, OPTIONS_FILE, RESTART_DROP_IN, UNIT_NAME } from "../system/unit.ts";
 import { scriptArgv, withVariables } from "../../ssh/script.ts";
+import writeFilesScript from "../../ssh/scripts/write-files.sh" with { type: "text" };
 import downgradeScript from "./scripts/downgrade-coordinator.sh" with { type: "text" };
 import inspectScript from "./scripts/inspect-coordinator.sh" with { type: "text" };
 
@@ -62,6 +63,8 @@ export type Formats = { readonly schema: number; readonly protocol: number };
 export type CoordinatorFacts = {
   /** The coordinator's systemd unit. Empty if it was started in another way, such as in a terminal. */
   readonly unit: string;
+  /** True if systemd gives up on the unit after several failed starts. */
+  readonly hasStartLimit: boolean;
   /** The coordinator's command line, for messages. */
   readonly command: string;
   readonly dataDir: string;
@@ -102,6 +105,7 @@ export async function inspectCoordinator({ shell, socketPath }: CoordinatorHost)
     throw new DavitError("unavailable", `cannot inspect the coordinator on ${shell.target}: ${result.stderr.trim()}`);
   return {
     unit: fact("unit"),
+    hasStartLimit: !["", "0"].includes(fact("startLimitInterval")),
     command: fact("command"),
     dataDir: fact("dataDir"),
     runningHash: fact("running"),
@@ -115,6 +119,15 @@ export async function inspectCoordinator({ shell, socketPath }: CoordinatorHost)
     freeBytes: Number(fact("free")) * 1024,
     machine: fact("machine"),
   };
+}
+
+/** Makes systemd restart the coordinator without limit. A package's unit and a user's own unit are left alone. */
+export async function removeStartLimit(shell: HostCommands, facts: CoordinatorFacts): Promise<void> {
+  if (!facts.hasStartLimit || facts.unit !== UNIT_NAME || facts.package !== "") return;
+  const { toScriptInput } = await import("../../ssh/bootstrap/agent.ts");
+  const stdin = toScriptInput([RESTART_DROP_IN]);
+  await execOrThrow(shell, `write ${RESTART_DROP_IN.path}`, scriptArgv("davit-files", writeFilesScript), { stdin });
+  await execOrThrow(shell, "reload systemd", ["systemctl", "daemon-reload"]);
 }
 
 /** Starts or restarts the unit, so that it runs the new binary. */
@@ -146,16 +159,16 @@ export async function downgradeCoordinator(
   schema: number,
 ): Promise<void> {
   const argv = scriptArgv("davit-back", downgradeScript, binary, unit, dataDir, String(schema));
-  await execOrThrow(shell, "return to the previous version", argv, 120_000);
+  await execOrThrow(shell, "return to the previous version", argv, { timeoutMs: 120_000 });
 }
 
 async function execOrThrow(
   shell: HostCommands,
   action: string,
   argv: readonly string[],
-  timeoutMs = 60_000,
+  options: Pick<ExecOptions, "stdin" | "timeoutMs"> = {},
 ): Promise<void> {
-  const result = await shell.exec(argv, { root: true, timeoutMs });
+  const result = await shell.exec(argv, { root: true, timeoutMs: 60_000, ...options });
   if (result.exitCode === 0) return;
   throw new DavitError(
     "internal",

@@ -159,7 +159,7 @@ function describeChanged(paths: readonly string[]): string {
   return `wrote ${paths.length === 1 ? "1 file" : `${paths.length} files`} in ${[...folders].join(", ")}`;
 }
 
-function toScriptInput(files: readonly HostFile[]): string {
+export function toScriptInput(files: readonly HostFile[]): string {
   return files
     .map(({ path, mode, content }) => `${path} ${mode.toString(8)} ${Buffer.from(content).toString("base64")}\n`)
     .join("");
