@@ -1,6 +1,7 @@
 // Tests which images the agent removes from a node and which it keeps.
 
 import { describe, expect, test } from "vitest";
+import type { ResolveImageResponse } from "../../src/core/protocol/image-calls.ts";
 import { ImageCollector, KEEP_UNUSED_MS, planCollection } from "../../workers/agent/tasks/image-collector.ts";
 import { AgentWorld, IMAGE, taskAssignmentOf } from "./agent-world.ts";
 import { silentLog } from "../fakes/silent-log.ts";
@@ -27,6 +28,7 @@ describe("an image whose tag now points to another image", () => {
       core,
       log: silentLog,
       diskSpace: () => ({ free: 50, total: 100 }),
+      resolveImage: async () => expect.fail("the registry is asked only when the disk is nearly full"),
     });
   }
 
@@ -65,7 +67,10 @@ describe("a nearly full disk", () => {
   const PULLED = ["registry.lab/web:old", "registry.lab/web:kept"];
 
   /** Runs and removes tasks with two pulled images and the local IMAGE. Returns the images left after a collection. */
-  async function imagesLeft(keptImages: readonly string[] | undefined): Promise<readonly string[]> {
+  async function imagesLeft(
+    keptImages: readonly string[] | undefined,
+    response: ResolveImageResponse = { digest: "sha256:ab" },
+  ): Promise<readonly string[]> {
     const world = await new AgentWorld().start();
     const { engine, disk, clock, core } = world;
     for (const image of PULLED) engine.registryImages.add(image);
@@ -75,8 +80,20 @@ describe("a nearly full disk", () => {
     );
     await world.assign();
     await clock.advance(60_000);
+    for (const [name, image] of engine.localImages)
+      if (PULLED.includes(name))
+        engine.localImages.set(name, { ...image, repoDigests: ["registry.lab/web@sha256:ab"] });
+    const resolveImage = async (image: string) => (image.includes("@") ? response : { reason: "not a digest" });
     const diskSpace = () => ({ free: 1, total: 100 });
-    const collection = new ImageCollector({ engine, disk, clock, core, log: silentLog, diskSpace }).collect();
+    const collection = new ImageCollector({
+      engine,
+      disk,
+      clock,
+      core,
+      log: silentLog,
+      diskSpace,
+      resolveImage,
+    }).collect();
     await clock.advance(1);
     if (keptImages !== undefined) core.onKeptImages(keptImages);
     await clock.advance(10_000);
@@ -86,6 +103,10 @@ describe("a nearly full disk", () => {
 
   test("the agent removes the images that it pulled, but not those of kept versions or those built on the host", async () => {
     expect(await imagesLeft(["registry.lab/web:kept"])).toEqual(["registry.lab/web:kept", IMAGE]);
+  });
+
+  test("the agent keeps an image whose registry does not answer or no longer has it", async () => {
+    expect(await imagesLeft([], { reason: "registry.lab: it has no such image" })).toHaveLength(3);
   });
 
   test("the agent removes no image early while no coordinator names the kept ones", async () => {

@@ -1,11 +1,15 @@
-// Tests the systemd drop-ins that give davit priority over containers.
+// Tests the systemd drop-ins that give davit priority over containers, and the low priority of volume operations.
 
+import { spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { expect, onTestFinished, test } from "vitest";
 import { PRIORITY_FILE } from "../../src/ssh/paths.ts";
 import { applyPriorities } from "../../workers/agent/host/priorities.ts";
 import type { HostCommand } from "../../workers/agent/network/run-command.ts";
+import { lowerPriority } from "../../workers/agent/volumes/low-priority.ts";
+import { FakeClock } from "../fakes/fake-clock.ts";
+import { silentLog } from "../fakes/silent-log.ts";
 
 test("the agent, the coordinator and their SSH connection get priority, and systemd reloads only after a change", async () => {
   const directory = mkdtempSync(`${tmpdir()}/davit-units-`);
@@ -23,4 +27,20 @@ test("the agent, the coordinator and their SSH connection get priority, and syst
     expect(dropIn(unit)).toMatch(/CPUWeight=500\nIOWeight=500\nMemoryLow=\d+M/);
   for (const parent of ["system.slice", "user.slice"]) expect(dropIn(parent)).toContain("MemoryLow=");
   expect(dropIn("davit.service")).toContain("StartLimitIntervalSec=0");
+});
+
+test("after a second, a volume program moves to a scope with a low weight that ends with the agent", async () => {
+  const child = spawn("cat", { detached: true });
+  onTestFinished(() => void child.kill());
+  const clock = new FakeClock();
+  const { promise: scopeCommand, resolve } = Promise.withResolvers<string>();
+  const run: HostCommand = (argv) => {
+    if (argv[0] === "busctl") resolve(argv.join(" "));
+    return Promise.resolve({ exitCode: 0, stdout: "", stderr: "" });
+  };
+  lowerPriority({ clock, log: silentLog, run }, child.pid ?? expect.fail("cat has started"));
+  await clock.advance(1_000);
+  expect(await scopeCommand).toContain(
+    `PIDs au 1 ${child.pid} CPUWeight t 20 IOWeight t 20 BindsTo as 1 davit-agent.service`,
+  );
 });

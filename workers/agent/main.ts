@@ -24,6 +24,7 @@ import { dial } from "./dial.ts";
 import { DockerEngine } from "./engine/docker-engine.ts";
 import { DockerVolumes } from "./engine/docker-volumes.ts";
 import { FunctionEngine } from "./engine/function-engine.ts";
+import { resolveImage } from "./http/images.ts";
 import { createImages } from "./images/create-images.ts";
 import type { NodeImages } from "./images/node-images.ts";
 import { createProbeRunner } from "./tasks/probes.ts";
@@ -63,6 +64,8 @@ import { createAgentDisk, diskReserveOf } from "./state/disk.ts";
 import { createSealer, ensureSecretKey } from "./state/secret-key.ts";
 import { claimState } from "./state/identity.ts";
 import { ensureAgentKey, loadAgentSigner } from "./session/agent-key.ts";
+import { lowerPriority } from "./volumes/low-priority.ts";
+import type { ProgramObserver } from "./volumes/program.ts";
 import { createVolumeDisk } from "./volumes/store/volume-disk.ts";
 import { VolumeStore } from "./volumes/store/volume-store.ts";
 import { IssuerKeys } from "./session/issuer.ts";
@@ -127,7 +130,7 @@ async function serve(paths: AgentPaths): Promise<number> {
   );
   const groupId = groupIdOf("davit");
   const control = listenForControl(`${paths.runtimeDir}/control.sock`, groupId, (stream) => core.accept(stream));
-  const volumeHost = { ...paths, volumes, clock: core.clock, clusterId: config.clusterId };
+  const volumeHost = { ...paths, ...priorityControl(core), volumes, clock: core.clock, clusterId: config.clusterId };
   const bulkContext = { core, engine, ingress, images, volumes, volumeHost, volumeStore };
   const bulk = await serveBulk(`${paths.runtimeDir}/agent.sock`, groupId, bulkContext);
   const stopRequest = stopSignal(systemd, core);
@@ -228,9 +231,14 @@ async function createComponents(paths: AgentPaths, config: NodeConfig, store: Vo
     log,
     core,
     diskSpace: () => diskBytes(facts.engineRoot ?? paths.stateDir),
+    resolveImage: (image) => resolveImage({ engine, core }, { image }),
   });
   const images = createImages(core, { engine, signer, verifierOf, folder: paths.stateDir });
   return { core, facts, reporter, collector, engine, ingress, images };
+}
+
+function priorityControl({ clock, log }: AgentCore): { readonly lowerPriority: ProgramObserver } {
+  return { lowerPriority: (processGroup) => lowerPriority({ clock, log, run: runOnHost }, processGroup) };
 }
 
 /** Docker's default directory stands in while Docker has not named its own. */

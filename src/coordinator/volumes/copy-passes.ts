@@ -32,7 +32,7 @@ export async function runPass(transports: CopyTransports, copy: Copy, isFinal: b
   const { from, to, names, isReplica, signal } = copy;
   const scan = (folderIds: readonly string[]): Promise<Changes> =>
     call(from, "scanChanges", { ...names, isFinal, folderIds }, { signal });
-  const target = await call(to, "describeCopy", { ...names, isReplica }, { signal });
+  const target = await call(to, "describeCopy", { ...names, isReplica, isFinal }, { signal });
   let changes = await scan(target.folderIds);
   if (!changes.hasChanges && changes.digest === target.digest) return { hasChanged: false, digest: changes.digest };
   if (isFinal && !(changes.hasChanges && changes.isIncremental)) throw await rejectCopy(transports, copy);
@@ -41,7 +41,7 @@ export async function runPass(transports: CopyTransports, copy: Copy, isFinal: b
   if (!isFinal) for (const node of [from, to]) await installRsync(transports.shell(node));
   const isTargetEmpty = target.digest === undefined;
   const needed = neededSpace(changes, !isReplica && !isTargetEmpty);
-  const { folderId } = await call(to, "prepareCopy", { ...names, isReplica, needed }, { signal });
+  const { folderId } = await call(to, "prepareCopy", { ...names, isReplica, isFinal, needed }, { signal });
   // The first step also sets the attributes of the top folder, which the second does only if it has a file to send.
   if (!isTargetEmpty || changes.isListEmpty) await send(transports, copy, isFinal, { kind: "delete" });
   const { space, holeBytes } = changes;
@@ -53,7 +53,12 @@ export async function runPass(transports: CopyTransports, copy: Copy, isFinal: b
 /** Rejects unless the target's files match the digest of a final pass. */
 export async function verifyCopy(transports: CopyTransports, copy: Copy, digest: string | undefined): Promise<void> {
   const { to, names, isReplica, signal } = copy;
-  const target = await transports.operations.call(to, "describeCopy", { ...names, isReplica }, { signal });
+  const target = await transports.operations.call(
+    to,
+    "describeCopy",
+    { ...names, isReplica, isFinal: true },
+    { signal },
+  );
   if (digest === undefined || target.digest !== digest) throw await rejectCopy(transports, copy);
 }
 
@@ -85,7 +90,7 @@ async function send(
       node: from,
       start: (peer, options) => operations.stream(from, "sendFiles", { ...names, isFinal, step, peer }, options),
     },
-    { node: to, start: (peer, options) => operations.stream(to, "receiveFiles", { ...names, peer }, options) },
+    { node: to, start: (peer, options) => operations.stream(to, "receiveFiles", { ...names, isFinal, peer }, options) },
     signal,
   );
 }

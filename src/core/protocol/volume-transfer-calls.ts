@@ -10,8 +10,11 @@ export type Space = { readonly bytes: number; readonly inodes: number };
 /** A volume, and the staging volume that receives its data on the target node. */
 export type CopyNames = { readonly volume: string; readonly staging: string };
 
+/** A service waits for a final pass, so its programs keep the agent's priority. All others get a low priority. */
+export type PassOptions = { readonly isFinal?: boolean };
+
 /** With `isReplica`, the staging volume starts as hard links to the volume of the same name on the target node. */
-type CopyTarget = CopyNames & { readonly isReplica: boolean };
+type CopyTarget = CopyNames & PassOptions & { readonly isReplica: boolean };
 
 /** The data that the target node already has. */
 export type CopyState = {
@@ -59,7 +62,7 @@ export type TransferOperations = {
   /** Checks the free space, and creates the staging volume unless it exists. */
   prepareCopy: { request: CopyTarget & { readonly needed: Space }; result: { readonly folderId: string } };
   sendFiles: { request: CopySource & { readonly step: SendStep; readonly peer: PeerRoute }; result: null };
-  receiveFiles: { request: CopyNames & { readonly peer: PeerListener }; result: null };
+  receiveFiles: { request: CopyNames & PassOptions & { readonly peer: PeerListener }; result: null };
   /** Records that the folder has the files of the last scan. Drops the listings of all folders not in `keep`. */
   saveListing: { request: CopyNames & { readonly folderId: string; readonly keep: readonly string[] }; result: null };
   /** Deletes the source's listings, so that the next pass sends all files. */

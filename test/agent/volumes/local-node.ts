@@ -28,6 +28,8 @@ export class LocalNode {
   users: readonly VolumeUser[] = [];
   /** The number of bytes that the node's operations have sent. */
   sentBytes = 0;
+  /** The operations that have started a program with a low priority. */
+  readonly lowPriorityOperations = new Set<string>();
   /** Is called before each operation starts. */
   beforeOperation: (name: string) => void = () => undefined;
   readonly volumes: EngineVolumes = {
@@ -53,6 +55,7 @@ export class LocalNode {
   reset(): void {
     this.sh("rm -rf run state volumes/*; mkdir -p volumes");
     this.users = [];
+    this.lowPriorityOperations.clear();
     this.beforeOperation = () => undefined;
   }
 
@@ -74,6 +77,10 @@ export class LocalNode {
       clusterId: "c",
       stateDir: `${this.root}/state`,
       runtimeDir: `${this.root}/run`,
+      lowerPriority: () => {
+        this.lowPriorityOperations.add(name);
+        return () => undefined;
+      },
     };
     const server = createServer((agentEnd: Socket) => {
       server.close();

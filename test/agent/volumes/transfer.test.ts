@@ -289,3 +289,13 @@ test("a separate replica shares no files with the data that its node already has
   expect(contentsOf(to, COPYING)).toBe(contentsOf(from, DATA));
   expect(to.sh(`find ${COPYING} -type f -links +1`).trim()).toBe("");
 });
+
+test("the programs of a move get a low priority on both nodes, except in the last pass", async () => {
+  const lowPriorityOperations = (): readonly string[] => [from, to].flatMap((host) => [...host.lowPriorityOperations]);
+  await copy();
+  expect(lowPriorityOperations()).toEqual(expect.arrayContaining(["scanChanges", "sendFiles", "receiveFiles"]));
+  for (const host of [from, to]) host.lowPriorityOperations.clear();
+  write("echo 2 > small");
+  await copy(true);
+  expect(lowPriorityOperations()).toEqual([]);
+});

@@ -8,10 +8,7 @@ import { type HostCommand, mustRun } from "../network/run-command.ts";
 /** The removal script deletes the drop-ins by this name, which src/ssh/paths.ts has too. */
 const PRIORITY_FILE = "10-davit-priority.conf";
 
-/**
- * A container has the weight 100. A higher weight would slow containers down too much during volume backups and moves,
- * which run in the agent's unit.
- */
+/** A container has the weight 100. Volume backups and copies leave the agent's unit: see volumes/low-priority.ts. */
 const WEIGHTS = "CPUWeight=500\nIOWeight=500";
 
 /** Returns the drop-in's settings for each unit. `userId` belongs to the user as whom the coordinator logs in. */

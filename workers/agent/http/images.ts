@@ -37,7 +37,7 @@ export async function inspectImage(
 }
 
 export async function resolveImage(
-  { engine, core }: BulkContext,
+  { engine, core }: Pick<BulkContext, "engine" | "core">,
   { image }: ResolveImageRequest,
 ): Promise<ResolveImageResponse> {
   const { resolveDigest } = await import("../images/registry-client.ts");

@@ -4,6 +4,7 @@
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { isClusterImage, splitDigest, withTag } from "../../../src/core/model/image.ts";
+import type { ResolveImageResponse } from "../../../src/core/protocol/image-calls.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
 import type { Log } from "../../../src/ports/log.ts";
@@ -53,6 +54,8 @@ export type CollectorContext = {
   readonly log: Log;
   readonly core: AgentCore;
   readonly diskSpace: () => Capacity;
+  /** Asks the image's registry whether it has the image. */
+  readonly resolveImage: (image: string) => Promise<ResolveImageResponse>;
 };
 
 export class ImageCollector {
@@ -117,17 +120,32 @@ export class ImageCollector {
     return ids;
   }
 
-  /** Returns those of the images that davit fetched and that no stored version names. None without a coordinator. */
+  /** Returns those of the images that davit can fetch again and that no stored version names. None without a coordinator. */
   async #expendableImages(images: readonly string[], fetchedIds: ReadonlySet<string>): Promise<ReadonlySet<string>> {
     const { engine, core } = this.#context;
     const keptImages = await core.fetchKeptImages();
     if (keptImages === undefined) return new Set();
     const expendableIds = new Set(fetchedIds);
     for (const reference of keptImages) expendableIds.delete((await engine.inspectImage(reference))?.id ?? "");
+    for (const { imageId } of core.view.containers) expendableIds.delete(imageId);
+    for (const id of expendableIds) if (!(await this.#canFetchAgain(id))) expendableIds.delete(id);
     const expendable = new Set<string>();
     for (const image of images)
       if (expendableIds.has((await engine.inspectImage(image))?.id ?? "")) expendable.add(image);
     return expendable;
+  }
+
+  /** The lookup uses the digest, because the tag may name another image by now. */
+  async #canFetchAgain(id: string): Promise<boolean> {
+    const { engine, log, resolveImage } = this.#context;
+    const { tags = [], repoDigests = [] } = (await engine.inspectImage(id)) ?? {};
+    if (tags.some(isClusterImage)) return true;
+    for (const image of repoDigests) {
+      const response = await resolveImage(image);
+      if ("digest" in response) return true;
+      log.info("image kept: its registry does not confirm it", { image, reason: response.reason });
+    }
+    return false;
   }
 
   #neededImages(): ReadonlySet<string> {

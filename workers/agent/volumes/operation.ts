@@ -4,6 +4,7 @@ import { DavitError } from "../../../src/core/model/errors.ts";
 import type { VolumeOperationName, VolumeRequest, VolumeResult } from "../../../src/core/protocol/volume-operations.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { EngineVolumes } from "../../../src/ports/engine-volumes.ts";
+import type { ProgramObserver } from "./program.ts";
 
 export type VolumeHost = {
   readonly volumes: EngineVolumes;
@@ -13,6 +14,8 @@ export type VolumeHost = {
   readonly stateDir: string;
   /** The agent's directory on tmpfs. */
   readonly runtimeDir: string;
+  /** Lowers the CPU and disk priority of a program. */
+  readonly lowerPriority?: ProgramObserver;
 };
 
 export type OperationContext = VolumeHost & {

@@ -1,6 +1,7 @@
 // Runs the programs that read and write volume data, such as tar, rsync and restic. Input and output are streams of any
 // size. A program and all its children are killed when the operation is aborted; systemd kills them if the agent exits.
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { type ChildProcess, spawn } from "node:child_process";
 import type { Readable, Writable } from "node:stream";
 import { DavitError } from "../../../src/core/model/errors.ts";
@@ -33,6 +34,16 @@ export type ProgramResult = {
   readonly errors: readonly string[];
 };
 
+/** Is called with the process group of a program that has started. Returns a function to call when it has exited. */
+export type ProgramObserver = (processGroup: number) => () => void;
+
+const observers = new AsyncLocalStorage<ProgramObserver | undefined>();
+
+/** Runs `action`, and calls `observer` for each program that it starts. */
+export function observePrograms<Result>(observer: ProgramObserver | undefined, action: () => Result): Result {
+  return observers.run(observer, action);
+}
+
 /**
  * Resolves when the program has exited, with any exit code. Rejects if `signal` aborts or if `input` or `output` fails,
  * but only after the program has exited.
@@ -41,6 +52,7 @@ export async function runProgram(argv: readonly string[], options: ProgramOption
   const { signal, input, output, killSignal = "SIGKILL" } = options;
   signal?.throwIfAborted();
   const child = spawnInGroup(argv, options);
+  const notifyExit = child.pid === undefined ? undefined : observers.getStore()?.(child.pid);
   const failures: unknown[] = [];
   let hasExited = false;
   const fail = (error: unknown): void => {
@@ -55,6 +67,7 @@ export async function runProgram(argv: readonly string[], options: ProgramOption
     child.on("error", resolve).on("exit", (code) => resolve(code ?? 128));
   }).finally(() => {
     hasExited = true;
+    notifyExit?.();
     // Children that outlive the program would keep its pipes open.
     killGroup(child, "SIGKILL");
   });

@@ -5,10 +5,11 @@ import { type Duplex, PassThrough } from "node:stream";
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "../../../src/core/protocol/exec-frames.ts";
 import type { VolumeOperationName, VolumeOperationOutcome } from "../../../src/core/protocol/volume-operations.ts";
+import type { PassOptions } from "../../../src/core/protocol/volume-transfer-calls.ts";
 import { UPGRADE_RESPONSE } from "../http/exec.ts";
 import { type OperationContext, PeerConnectionError, type VolumeHost } from "./operation.ts";
 import { VOLUME_OPERATIONS } from "./operations.ts";
-import { writeWithBackpressure } from "./program.ts";
+import { observePrograms, writeWithBackpressure } from "./program.ts";
 
 const FRAME_BYTES = 256 * 1024;
 
@@ -37,7 +38,11 @@ export async function serveVolumeOperation(
     }
   };
   const outcome = await request
-    .then((json) => operation({ ...host, input, output, signal: abort.signal }, JSON.parse(json)))
+    .then((json) => {
+      const fields = JSON.parse(json) as PassOptions;
+      const observer = fields.isFinal === true ? undefined : host.lowerPriority;
+      return observePrograms(observer, () => operation({ ...host, input, output, signal: abort.signal }, fields));
+    })
     .then((result): VolumeOperationOutcome => ({ result }), toFailure);
   input.destroy();
   socket.end(encodeExecFrame(EXEC_FRAME.exit, Buffer.from(JSON.stringify(outcome))));

@@ -1,0 +1,68 @@
+// Lowers the priority of a program that copies or backs up volume data, so that it slows down neither heartbeats nor
+// containers. A nice value is not enough: it counts only inside the agent's unit, which outranks containers. So the
+// program moves to a systemd scope of its own. Programs that end within a second are not worth a scope.
+
+import { readdir, readFile, writeFile } from "node:fs/promises";
+import type { Clock, Timer } from "../../../src/ports/clock.ts";
+import type { Log } from "../../../src/ports/log.ts";
+import type { HostCommand } from "../network/run-command.ts";
+
+const DELAY_MS = 1_000;
+/** systemd refuses the scope if one of the processes has just exited. */
+const MAX_ATTEMPTS = 3;
+/** A container has the weight 100. */
+const WEIGHT = "20";
+const AGENT_UNIT = "davit-agent.service";
+
+type PriorityHost = { readonly clock: Clock; readonly log: Log; readonly run: HostCommand };
+
+/** Returns a function to call when the program has exited. */
+export function lowerPriority({ clock, log, run }: PriorityHost, processGroup: number): () => void {
+  let timer: Timer;
+  let hasExited = false;
+  const attempt = async (count: number): Promise<void> => {
+    const pids = await processesOf(processGroup);
+    if (hasExited || pids.length === 0) return;
+    // The processes have inherited the agent's protection from the OOM killer.
+    for (const pid of pids) await writeFile(`/proc/${pid}/oom_score_adj`, "0").catch(() => undefined);
+    // These two help where the kernel ignores weights, as most disk schedulers do.
+    await run(["renice", "--priority", "10", "--pgrp", `${processGroup}`]);
+    await run(["ionice", "--class", "best-effort", "--classdata", "7", "--pgid", `${processGroup}`]);
+    const { exitCode, stderr } = await run(createScopeArgv(processGroup, pids));
+    if (exitCode === 0 || hasExited) return;
+    if (count < MAX_ATTEMPTS) timer = clock.after(DELAY_MS, () => void attempt(count + 1));
+    else log.warn("cannot lower the priority of a volume operation", { reason: stderr.trim() });
+  };
+  timer = clock.after(DELAY_MS, () => void attempt(1));
+  return () => {
+    hasExited = true;
+    timer.cancel();
+  };
+}
+
+/** systemd-run cannot adopt running processes. `BindsTo` makes systemd kill them when the agent exits. */
+function createScopeArgv(processGroup: number, pids: readonly string[]): readonly string[] {
+  const properties = [
+    ["Description", "s", "davit volume operation"],
+    ["PIDs", "au", `${pids.length}`, ...pids],
+    ["CPUWeight", "t", WEIGHT],
+    ["IOWeight", "t", WEIGHT],
+    ["BindsTo", "as", "1", AGENT_UNIT],
+    ["After", "as", "1", AGENT_UNIT],
+    ["KillSignal", "i", "9"],
+    ["CollectMode", "s", "inactive-or-failed"],
+  ];
+  const manager = ["org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager"];
+  const method = ["StartTransientUnit", "ssa(sv)a(sa(sv))", `davit-volume-${processGroup}.scope`, "fail"];
+  return ["busctl", "call", ...manager, ...method, `${properties.length}`, ...properties.flat(), "0"];
+}
+
+async function processesOf(processGroup: number): Promise<readonly string[]> {
+  const members: string[] = [];
+  for (const pid of (await readdir("/proc").catch(() => [])).filter((name) => /^\d+$/.test(name))) {
+    const stat = await readFile(`/proc/${pid}/stat`, "utf8").catch(() => "");
+    const [state, , group] = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
+    if (group === `${processGroup}` && state !== "Z") members.push(pid);
+  }
+  return members;
+}
