@@ -12,7 +12,7 @@ import {
 import { startService, stopService } from "../core/commands/stop-start.ts";
 import { currentVersion, specOf, versionsOf } from "../core/commands/versions.ts";
 import { runsBothVersions, phaseOf } from "../core/facts/rollouts.ts";
-import { isCurrent, isHealthy, isOnLostNode, isPresent, taskName } from "../core/facts/tasks.ts";
+import { isCurrent, isHealthy, isOnLostNode, isOnSilentNode, isPresent, taskName } from "../core/facts/tasks.ts";
 import type {
   EndpointsView,
   ServiceDetailView,
@@ -177,7 +177,9 @@ export function summarizeService(world: World, service: Service, tasks: readonly
   const version = currentVersion(world.state, service);
   const live = tasks.filter((task) => task.desired === "running" && task.deregistration === undefined);
   const serving = live.filter((task) => isServing(world.state, service, version, task));
-  const healthy = isJobMode(service.mode) ? serving : serving.filter((task) => isHealthy(world, task));
+  const healthy = isJobMode(service.mode)
+    ? serving
+    : serving.filter((task) => isHealthy(world, task) && !isOnSilentNode(world, task));
   const isEmpty =
     live.length === 0 && tasks.every((task) => !isPresent(world.state, task) || isOnLostNode(world, task));
   return { service, version, live, serving, healthy, desired: desiredCount(world, service, version, live), isEmpty };

@@ -40,6 +40,9 @@ export function clusterViews(deps: ApiDependencies): ClusterViews {
     tasks: [...world.state.task.values()]
       .filter((task) => isPresent(world.state, task))
       .map((task) => taskView(world, task)),
+    rejectedTasks: [...world.state.task.values()]
+      .filter(({ id }) => world.state.taskStatus.get(id)?.state === "rejected")
+      .map((task) => taskView(world, task)),
     jobs: jobViews(world),
     volumes: volumeViews(world.state),
     volumeDeletions: volumeDeletionViews(world),

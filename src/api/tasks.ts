@@ -5,7 +5,7 @@ import { nodesWithoutOneOffs } from "../core/commands/one-off.ts";
 import { rebalance } from "../core/commands/rebalance.ts";
 import { findByNameOrId, resolveService, resolveTask } from "../core/commands/resolve.ts";
 import { engineCondition, isLost, nodesBehind } from "../core/facts/nodes.ts";
-import { hasTerminated, isPresent, shownState, taskName } from "../core/facts/tasks.ts";
+import { hasTerminated, isOnSilentNode, isPresent, shownState, taskName } from "../core/facts/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { Node, Task, TaskState, TaskStatus } from "../core/model/records.ts";
 import type { TaskView } from "../contract/tasks.ts";
@@ -122,12 +122,6 @@ export function taskView(world: World, task: Task): TaskView {
 
 function healthOf(status: TaskStatus | undefined): boolean | undefined {
   return status?.state === "running" && status.outage === "unhealthy" ? false : status?.healthy;
-}
-
-/** While failover is suspended, a node that is down never counts as lost, so its tasks' last status stays stored. */
-function isOnSilentNode(world: World, { id, nodeId }: Task): boolean {
-  if (!world.failoverSuspended || nodeId === undefined || world.connecting?.has(nodeId) === true) return false;
-  return world.presence.get(nodeId) !== "ready" && !hasTerminated(world.state.taskStatus.get(id));
 }
 
 /** Until its agent reports a status, a task is pending or assigned. */

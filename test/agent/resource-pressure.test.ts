@@ -1,7 +1,10 @@
-// Tests the limits at which a node's disk and memory count as low.
+// Tests the limits at which a node's disk and memory count as low, and when the agent checks its conditions.
 
 import { expect, test } from "vitest";
+import { conditionLabels, describeCondition } from "../../src/core/model/node-conditions.ts";
+import { ConditionMonitor } from "../../workers/agent/host/condition-monitor.ts";
 import { type Capacity, diskPressure, memoryPressure } from "../../workers/agent/host/resource-pressure.ts";
+import { FakeClock } from "../fakes/fake-clock.ts";
 
 const GIB = 1024 ** 3;
 const PLENTY: Capacity = { free: 10 * GIB, total: 20 * GIB };
@@ -18,8 +21,36 @@ test.each([
   expect(diskPressure(resources, isActive) ?? "none").toContain(expected);
 });
 
+test("a read-only disk has the condition disk, with its own label and remedy", () => {
+  const fileSystems = [{ path: "/data", bytes: PLENTY, inodes: PLENTY, isReadOnly: true }];
+  const reason = diskPressure({ fileSystems, memoryBytes: PLENTY }, false) ?? "";
+  expect(conditionLabels([{ name: "disk", reason }])).toBe("disk read-only");
+  expect(describeCondition("disk", { reason })).toMatch(/^the disk of \/data is read-only, .*dmesg/);
+});
+
 test("memory is low only if both the free fraction and the free amount are small", () => {
   const isLow = (free: number, total: number): boolean =>
     memoryPressure({ fileSystems: [], memoryBytes: { free: free * GIB, total: total * GIB } }, false) !== undefined;
   expect([isLow(0.02, 0.5), isLow(0.05, 0.5), isLow(1, 64)]).toEqual([true, false, false]);
 });
+
+test.each([
+  [false, ["ingress"]],
+  [true, []],
+])(
+  "if the ingress proxy does not start and the host's shutdown is %s, the conditions are %j",
+  async (isShuttingDown, names) => {
+    const clock = new FakeClock();
+    const monitor = new ConditionMonitor({
+      clock,
+      readResources: () => ({ fileSystems: [], memoryBytes: PLENTY }),
+      network: { baseFailure: undefined, ingressFailure: "the ingress proxy does not start" },
+      unreachablePeers: () => [],
+      isShuttingDown: () => isShuttingDown,
+      onChange: () => undefined,
+    });
+    monitor.start();
+    await clock.advance(20_000);
+    expect(Object.keys(monitor.addTo({}).conditions ?? {})).toEqual(names);
+  },
+);

@@ -193,6 +193,12 @@ secrets: {npm: {environment: NPM_TOKEN}, rc: {file: .env}}`);
   );
 });
 
+test("a build with BUILDX_BUILDER loads its result into Docker, so that no older image is sent", async () => {
+  const { client, cwd, calls } = await buildingUser("services: {web: {build: .}}");
+  await new Harness({ client, cwd, env: { PATH: cwd, BUILDX_BUILDER: "remote" } }).run("deploy", "--build", "--detach");
+  expect(calls()).toMatch(/^build --load /m);
+});
+
 const TAG = "registry.test/web:latest";
 const BUILDS_WEB = `name: shop\nservices:\n  web: {build: ., image: '${TAG}'}\n`;
 const pinned = (digit: string, name = TAG) => `${name}@sha256:${digit.repeat(64)}`;

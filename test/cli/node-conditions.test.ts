@@ -26,7 +26,7 @@ test.each([
   expect(problems).toMatchObject([{ kind, reason: expect.stringContaining("the cause") }]);
 });
 
-test("ps does not call a task healthy whose node is silent while failover is suspended", async () => {
+test("no list calls a task healthy whose node is silent while failover is suspended", async () => {
   const { backend, client } = await serve();
   const id = backend.model.node("n1");
   await deploy(client, stackOf("shop", [serviceOf("shop", "web", { replicas: 1 })]));
@@ -37,4 +37,9 @@ test("ps does not call a task healthy whose node is silent while failover is sus
   expect(await cli.run("ps")).toBe(0);
   expect(cli.stdout).toMatch(/ unknown \(was running\) .* n1 is silent, and failover is suspended$/m);
   expect(cli.stdout).not.toContain("healthy");
+  for (const noun of ["service", "stack"]) {
+    const list = new Harness({ client, nowMs: backend.nowMs() });
+    expect(await list.run(noun, "ls")).toBe(0);
+    expect(list.stdout).toContain("0/1");
+  }
 });

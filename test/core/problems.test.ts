@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import type { ClusterProblem } from "../../src/contract/status.ts";
 import type { VolumeView } from "../../src/contract/volumes.ts";
 import { type ClusterViews, findProblems } from "../../src/core/problems/find-problems.ts";
-import { nodeView } from "../cli/views.ts";
+import { nodeView, taskView } from "../cli/views.ts";
 
 const NOTHING = {
   nodes: [],
@@ -173,4 +173,30 @@ test("a failed volume restore is reported as a problem until the next backup, wi
 test("when a volume's backup repository no longer exists, the reported problem says how to create a new repository", () => {
   const failures = [{ kind: "backup", at: day(0), message: "Fatal: unable to open config file" }] as const;
   expect(problemsIn({ volumes: [{ ...VOLUME, backup: { failures } }] })[0]?.remedy).toContain("name another path");
+});
+
+test("a node whose container runtime fails has a warning, unless the service is the cause or a later task runs there", () => {
+  const node = nodeView("n1");
+  const rejected = {
+    ...taskView("web.1"),
+    nodeId: node.id,
+    state: "rejected",
+    stateAt: day(2),
+    reason: "runc: not found",
+  } as const;
+  const running = { ...rejected, nodeId: "n2", state: "running", stateAt: day(3), reason: "" } as const;
+  const reasonsWith = (...tasks: ClusterViews["tasks"]): readonly string[] =>
+    problemsIn({ nodes: [node], tasks, rejectedTasks: [rejected] }).map(({ reason }) => reason);
+  expect(reasonsWith(running, { ...running, nodeId: node.id, stateAt: day(1) })).toEqual(["web.1: runc: not found"]);
+  expect(reasonsWith()).toEqual([]);
+  expect(reasonsWith(running, { ...running, nodeId: node.id })).toEqual([]);
+});
+
+test("if Docker is down on a full disk, the remedy is to free space", () => {
+  const conditions = [
+    { name: "engine", reason: "down" },
+    { name: "disk", reason: "no room" },
+  ] as const;
+  const problems = problemsIn({ nodes: [nodeView("n1", { conditions: [...conditions], engineTrouble: "down" })] });
+  expect(problems.find(({ kind }) => kind === "node_engine_down")?.remedy).toContain("Free disk space");
 });

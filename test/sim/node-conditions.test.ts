@@ -61,6 +61,14 @@ test.each(Object.entries(FAULTS))(
   },
 );
 
+test("a taken port 80 is the reason of the condition ingress, and no network error besides", () => {
+  const { cluster, host } = start();
+  host.rules.isIngressPortTaken = true;
+  cluster.run(SETTLE_MS);
+  const { conditions, networkError } = cluster.state.nodeStatus.get(host.id) ?? {};
+  expect([conditions?.ingress?.reason, networkError]).toEqual(["port 80 is taken by nginx", undefined]);
+});
+
 test("a fault that comes and goes every few seconds does not end its condition", () => {
   const { cluster, host } = start();
   for (let round = 0; round < 5; round++)
@@ -103,6 +111,16 @@ test("a task that its node cannot create moves to another node", () => {
   const home = killOnFullDisk(cluster);
   expect(hostsWithContainers(cluster).map((host) => host === home)).toEqual([false]);
   expect([...cluster.state.taskStatus.values()][0]?.reason).toMatch(/^the node's disk is full/);
+});
+
+test("once its disk has room again, a node gets tasks of the service that had failed there", () => {
+  const { cluster } = start();
+  deploy(cluster, { replicas: 1 });
+  const home = killOnFullDisk(cluster);
+  setDiskFull(home, false);
+  cluster.run(SETTLE_MS);
+  deploy(cluster, { replicas: 3 });
+  expect(hostsWithContainers(cluster)).toHaveLength(3);
 });
 
 test("a task that its node cannot create stays if it writes to a folder of that host", () => {

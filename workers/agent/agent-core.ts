@@ -186,6 +186,7 @@ export class AgentCore implements SessionShared {
       readResources,
       network: this.#network,
       unreachablePeers: () => this.#peers?.unreachablePeers ?? [],
+      isShuttingDown: () => this.isShuttingDown,
       onChange: () => this.#reportNodeFacts(),
     });
   }

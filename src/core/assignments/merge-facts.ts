@@ -1,5 +1,5 @@
 // Merges an agent's report about its node (the "facts") into the node's stored status. The coordinator's own fields are
-// kept: `lostAtMs` (when the node was lost before) and `lastSeenAtMs` (since when it is lost now). Pure.
+// kept: `lostAtMs` (when the node was lost before), `lastSeenAtMs` (since when it is lost now) and `recoveredAtMs`. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import { mapConditions, type NodeConditions } from "../model/node-conditions.ts";
@@ -13,6 +13,8 @@ export function mergeFacts(id: NodeId, stored: NodeStatus | undefined, reported:
   const { conditions: _, uncheckedConditions: __, ...facts } = reported;
   const conditions = mergeConditions(stored?.conditions ?? {}, reported, nowMs);
   const lastSeenAtMs = stored?.lastSeenAtMs;
+  const hasRecovered = Object.keys(stored?.conditions ?? {}).some((name) => !(name in conditions));
+  const recoveredAtMs = hasRecovered ? nowMs : stored?.recoveredAtMs;
   return {
     lostAtMs: stored?.lostAtMs ?? [],
     ...facts,
@@ -20,6 +22,7 @@ export function mergeFacts(id: NodeId, stored: NodeStatus | undefined, reported:
     id,
     ...(Object.keys(conditions).length === 0 ? {} : { conditions }),
     ...(lastSeenAtMs === undefined ? {} : { lastSeenAtMs: lastSeenAtMs }),
+    ...(recoveredAtMs === undefined ? {} : { recoveredAtMs }),
   };
 }
 

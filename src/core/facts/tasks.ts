@@ -91,6 +91,12 @@ export function isHealthy(world: World, task: Task): boolean {
   );
 }
 
+/** While failover is suspended, a node that is down never counts as lost, so its tasks' last status stays stored. */
+export function isOnSilentNode(world: World, { id, nodeId }: Task): boolean {
+  if (!world.failoverSuspended || nodeId === undefined || world.connecting?.has(nodeId) === true) return false;
+  return world.presence.get(nodeId) !== "ready" && !hasTerminated(world.state.taskStatus.get(id));
+}
+
 /**
  * Whether the task is unhealthy or has had a failed attempt, even if a later attempt works. Exits caused by the host or
  * the engine do not count as failures.

@@ -59,6 +59,7 @@ function diagnoseUnreachablePeer(
   { name, endpoint, encryption, hasKey, handshakeAgoS, hostAnswers: respondsToPing }: PeerMeasurement,
 ): PeerEvaluation {
   const host = endpoint.replace(/:\d+$/, "");
+  const port = endpoint.slice(host.length + 1);
   if (encryption === "wireguard" && !hasKey)
     return {
       verdict: "bad",
@@ -69,13 +70,13 @@ function diagnoseUnreachablePeer(
     return {
       verdict: "bad",
       problem: `${name} does not answer ${from} at ${host}, neither through the mesh nor outside of it`,
-      hint: `check that ${name} is running, and that other nodes can reach it at ${host} (davit node inspect ${name})`,
+      hint: `if davit node ls shows ${name} as connected, a firewall drops the packets: allow UDP port ${port} in the hosts' firewalls and security groups. Otherwise check that ${name} is running at ${host} (davit node inspect ${name})`,
     };
   if (encryption === "wireguard" && handshakeAgoS === undefined)
     return {
       verdict: "bad",
       problem: `there was never a WireGuard handshake between ${from} and ${name}: packets to UDP ${endpoint} or their replies are lost`,
-      hint: `open UDP port ${endpoint.split(":").at(-1) ?? ""} in both directions, in the hosts' firewalls, security groups and routers. A host behind NAT needs a public endpoint (davit node update --endpoint)`,
+      hint: `open UDP port ${port} in both directions, in the hosts' firewalls, security groups and routers. A host behind NAT needs a public endpoint (davit node update --endpoint)`,
     };
   return {
     verdict: "bad",

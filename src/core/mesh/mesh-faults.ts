@@ -28,7 +28,7 @@ export function findMeshFaults({ state, presence }: Pick<World, "state" | "prese
     faults.set(id, `connections with ${formatNames(names)} over the mesh fail`);
   }
   for (const { id, meshCheck } of statuses)
-    if (meshCheck?.hasSetupFailed === true) faults.set(id, "the agent cannot set up the network");
+    if (meshCheck?.hasSetupFailed === true) faults.set(id, meshCheck.reason ?? "the agent cannot set up the network");
   return faults;
 }
 

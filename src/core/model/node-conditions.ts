@@ -22,7 +22,7 @@ export const CONDITIONS = {
     label: "disk full",
     effect: LAST_CHOICE,
     remedy: "delete files on its host or enlarge the disk; 'df -h', 'df -i' and 'docker system df' show the usage",
-    recovery: "its disk has room again",
+    recovery: "its disk can take data again",
   },
   memory: {
     label: "memory low",
@@ -34,13 +34,13 @@ export const CONDITIONS = {
     label: "mesh down",
     effect: LAST_CHOICE,
     remedy:
-      "run 'davit node check'; firewalls must allow the mesh's UDP port, and input from davit-wg, davit-vx and davit0",
+      "run 'davit node check'; firewalls must allow the mesh's UDP port (by default 51820), and input and forwarding for davit-wg, davit-vx and davit0",
     recovery: "the mesh reports no fault any more",
   },
   ingress: {
     label: "ingress down",
     effect: LAST_CHOICE,
-    remedy: "free ports 80 and 443 on its host, and read 'journalctl -u davit-ingress' there",
+    remedy: "keep ports 80 and 443 free on its host; 'journalctl -u davit-ingress' there shows other causes",
     recovery: "its ingress works again",
   },
 } as const;
@@ -58,9 +58,30 @@ export type NodeCondition = {
 /** A node's active conditions, by name. */
 export type NodeConditions = { readonly [Name in ConditionName]?: NodeCondition };
 
+/** The reason of the condition `disk` ends with this text if the disk is read-only and not full. */
+export const READ_ONLY_SUFFIX = "is read-only";
+
+const READ_ONLY_DISK = {
+  ...CONDITIONS.disk,
+  label: "disk read-only",
+  remedy: "look for disk errors with 'dmesg' on its host, repair the file system, and mount it for writing",
+} as const;
+
+export function isReadOnlyDisk(name: ConditionName, reason: string): boolean {
+  return name === "disk" && reason.endsWith(READ_ONLY_SUFFIX);
+}
+
+export function conditionTexts(
+  name: ConditionName,
+  reason: string,
+): Readonly<Record<"label" | "effect" | "remedy", string>> {
+  return isReadOnlyDisk(name, reason) ? READ_ONLY_DISK : CONDITIONS[name];
+}
+
 /** Formats a condition's reason, effect and remedy as one message for users. */
 export function describeCondition(name: ConditionName, { reason }: NodeCondition): string {
-  return `${reason}, so ${CONDITIONS[name].effect}; ${CONDITIONS[name].remedy}`;
+  const { effect, remedy } = conditionTexts(name, reason);
+  return `${reason}, so ${effect}; ${remedy}`;
 }
 
 /** Applies `transform` to each condition and returns the results. */
@@ -77,7 +98,11 @@ export function mapConditions(
 }
 
 /** Formats active conditions as a node's state, such as "disk full, mesh down". */
-export function conditionLabels(conditions: readonly { readonly name: ConditionName }[]): string {
+export function conditionLabels(
+  conditions: readonly { readonly name: ConditionName; readonly reason: string }[],
+): string {
   // A newer coordinator may report conditions that this version does not know.
-  return conditions.map(({ name }) => (name in CONDITIONS ? CONDITIONS[name].label : name)).join(", ");
+  return conditions
+    .map(({ name, reason }) => (name in CONDITIONS ? conditionTexts(name, reason).label : name))
+    .join(", ");
 }

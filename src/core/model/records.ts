@@ -367,8 +367,15 @@ export type NodeStatus = {
   readonly networkError?: string;
   /** The node's active problems. Absent if there are none, or if the agent is too old to report them. */
   readonly conditions?: NodeConditions;
+  /** When a condition that the agent reports last ended. Earlier task failures no longer count against the node. */
+  readonly recoveredAtMs?: WallMs;
   /** The input for the condition `mesh`. The peers may be down. Older agents do not report this. */
-  readonly meshCheck?: { readonly hasSetupFailed: boolean; readonly unreachablePeers: readonly NodeId[] };
+  readonly meshCheck?: {
+    readonly hasSetupFailed: boolean;
+    /** Why the setup has failed. */
+    readonly reason?: string;
+    readonly unreachablePeers: readonly NodeId[];
+  };
 };
 
 // --- volumes, networks

@@ -108,6 +108,8 @@ export class ClusterUsage {
     const counts = new Map<NodeId, number>();
     for (const task of this.#tasksByVersion.get(key) ?? []) {
       if (task.nodeId === undefined || nowMs - (task.endedAtMs ?? nowMs) > FAILURE_WINDOW_MS) continue;
+      const recoveredAtMs = this.#state.nodeStatus.get(task.nodeId)?.recoveredAtMs;
+      if (recoveredAtMs !== undefined && (task.endedAtMs ?? nowMs) < recoveredAtMs) continue;
       const failureCount = failedAttempts(this.#state.taskStatus.get(task.id));
       if (failureCount > 0) counts.set(task.nodeId, (counts.get(task.nodeId) ?? 0) + failureCount);
     }

@@ -12,7 +12,7 @@ import type { JobRun } from "../model/job.ts";
 import { certificateProblems, type CertificateWithExpiry } from "./certificates.ts";
 import { controllerProblems } from "./controllers.ts";
 import type { AgeOf } from "./data-advice.ts";
-import { type CoordinatorFacts, nodeProblems } from "./nodes.ts";
+import { type CoordinatorFacts, findRuntimeFailures, nodeProblems } from "./nodes.ts";
 import { compareProblems } from "./order.ts";
 import { jobProblems, serviceProblems, type ServiceRecords, serviceWarnings } from "./services.ts";
 import { deletionProblems, volumeProblems } from "./volumes.ts";
@@ -26,6 +26,8 @@ export type ClusterViews = CoordinatorFacts & {
   readonly volumeDeletions: readonly VolumeDeletionView[];
   readonly certificates: readonly CertificateWithExpiry[];
   readonly controllers: readonly ControllerStatus[];
+  /** The tasks whose containers could not be started, including ended ones, which `tasks` omits. */
+  readonly rejectedTasks?: readonly TaskView[];
   /** Stored records, for fields that the views of services and jobs omit. */
   readonly serviceRecords: readonly ServiceRecords[];
   readonly runs: readonly JobRun[];
@@ -37,8 +39,9 @@ export type ClusterViews = CoordinatorFacts & {
 export function findProblems(views: ClusterViews, nowMs: number): readonly ClusterProblem[] {
   const tasksByService = Map.groupBy(views.tasks, ({ serviceId }) => serviceId);
   const runsByJob = Map.groupBy(views.runs, ({ serviceId }): string => serviceId);
+  const runtimeFailures = findRuntimeFailures(views.tasks, views.rejectedTasks ?? []);
   return [
-    ...views.nodes.flatMap((node) => nodeProblems(node, views)),
+    ...views.nodes.flatMap((node) => nodeProblems(node, views, runtimeFailures.get(node.id))),
     ...views.services.flatMap(serviceProblems),
     ...views.serviceRecords.flatMap((records) => serviceWarnings(records, nowMs)),
     ...views.jobs.flatMap((job) =>

@@ -2,8 +2,9 @@
 
 import type { NodeView } from "../../contract/nodes.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
+import type { TaskView } from "../../contract/tasks.ts";
 import type { CoordinatorPause } from "../lease/acceptance.ts";
-import { CONDITIONS, describeCondition } from "../model/node-conditions.ts";
+import { conditionTexts, describeCondition, isReadOnlyDisk } from "../model/node-conditions.ts";
 import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
 export type CoordinatorFacts = {
@@ -21,10 +22,14 @@ const PROBLEM_BY_CONDITION = {
   ingress: { kind: "node_ingress_down", severity: "error", summary: "does not serve HTTP routes" },
 } as const;
 
-/** A node that is down gets only that problem, because its other reported data may be stale. */
+/**
+ * A node that is down gets only that problem, because its other reported data may be stale. `rejectedTask` comes from
+ * `findRuntimeFailures`.
+ */
 export function nodeProblems(
   node: NodeView,
   { coordinatorVersion, isFailoverSuspended, coordinatorPauseOf }: CoordinatorFacts,
+  rejectedTask?: TaskView,
 ): readonly ClusterProblem[] {
   // A node that was confirmed dead has no vote.
   const pause = node.presence === "confirmed dead" ? undefined : coordinatorPauseOf(node.id);
@@ -32,7 +37,7 @@ export function nodeProblems(
   return (
     down === undefined
       ? [
-          engineProblem(node) ?? degradedProblem(node),
+          engineProblem(node) ?? degradedProblem(node) ?? runtimeProblem(node, rejectedTask),
           ...conditionProblems(node),
           diskProblem(node),
           outdatedProblem(node, coordinatorVersion),
@@ -94,7 +99,7 @@ function downProblem(
       : `Check that the host runs and answers SSH. If it does, run systemctl start davit-agent on it. If it has a new address, run davit node update ${name} --address ADDRESS. If it is gone for good, run davit node confirm-dead ${name}.`;
   if (presence !== "silent" || !isFailoverSuspended) return { kind: "node_down", ...commonFields, remedy, presence };
   const effect =
-    "too many nodes are silent, so its tasks are not replaced. They may be down although their services count them as healthy";
+    "too many nodes are silent, so its tasks are not replaced. They may be down, and do not count as healthy";
   return {
     kind: "node_down",
     severity: "error",
@@ -106,35 +111,46 @@ function downProblem(
 }
 
 /** `engineTrouble` is the error message while the node's container engine is not responding. */
-function engineProblem({ engineTrouble: engineError, message }: NodeView): ProblemDetails | undefined {
+function engineProblem(node: NodeView): ProblemDetails | undefined {
+  const { engineTrouble: engineError, conditions = [] } = node;
   if (engineError === undefined) return undefined;
   return {
     kind: "node_engine_down",
     severity: "error",
     summary: "cannot start or stop containers",
-    reason: message,
-    remedy: "Start or restart Docker on the host.",
+    reason: [engineError, messageWithoutConditions(node)].filter((text) => text !== "").join("; "),
+    remedy: conditions.some(({ name, reason }) => name === "disk" && !isReadOnlyDisk(name, reason))
+      ? "Free disk space on the host. davit then starts Docker again."
+      : "Start or restart Docker on the host.",
   };
 }
 
 function conditionProblems({ conditions = [] }: NodeView): readonly ProblemDetails[] {
   return conditions.flatMap(({ name, reason }) => {
     if (name === "engine") return [];
-    const { effect, remedy } = CONDITIONS[name];
+    const { effect, remedy } = conditionTexts(name, reason);
     const remedySentence = `${remedy.charAt(0).toUpperCase()}${remedy.slice(1)}.`;
-    return [{ ...PROBLEM_BY_CONDITION[name], reason: `${reason}, so ${effect}`, remedy: remedySentence }];
+    const { summary, ...problem } = PROBLEM_BY_CONDITION[name];
+    return [
+      {
+        ...problem,
+        summary: isReadOnlyDisk(name, reason) ? "has a read-only disk" : summary,
+        reason: `${reason}, so ${effect}`,
+        remedy: remedySentence,
+      },
+    ];
   });
 }
 
-/** Reports the rest of the node's message, which starts with the conditions. Those are problems of their own. */
-function degradedProblem({
-  name,
-  presence,
-  message: fullMessage,
-  conditions = [],
-}: NodeView): ProblemDetails | undefined {
-  const conditionTexts = conditions.map((condition) => `${describeCondition(condition.name, condition)}; `);
-  const message = fullMessage.slice(conditionTexts.join("").length);
+/** Returns the rest of the node's message, which starts with the conditions. Those are problems of their own. */
+function messageWithoutConditions({ message, conditions = [] }: NodeView): string {
+  const descriptions = conditions.map((condition) => `${describeCondition(condition.name, condition)}; `);
+  return message.slice(descriptions.join("").length);
+}
+
+function degradedProblem(node: NodeView): ProblemDetails | undefined {
+  const { name, presence } = node;
+  const message = messageWithoutConditions(node);
   if (presence !== "ready" || message === "") return undefined;
   return {
     kind: "node_degraded",
@@ -142,6 +158,39 @@ function degradedProblem({
     summary: "has a problem",
     reason: message,
     remedy: `Remove the cause on the host. davit node check ${name} tests its network.`,
+  };
+}
+
+const RUNTIME_ERROR_PATTERN = /\b(runc|OCI runtime|shim)\b/;
+
+/**
+ * Returns by node ID a task that the node's container runtime could not start, although the same version runs on
+ * another node. A node is left out once a later task runs there.
+ */
+export function findRuntimeFailures(
+  tasks: readonly TaskView[],
+  rejectedTasks: readonly TaskView[],
+): ReadonlyMap<string | undefined, TaskView> {
+  const runningTasks = tasks.filter(({ state }) => state === "running");
+  const isCausedByNode = ({ serviceId, specVersion, nodeId, stateAt }: TaskView): boolean =>
+    runningTasks.some(
+      (other) => other.serviceId === serviceId && other.specVersion === specVersion && other.nodeId !== nodeId,
+    ) && !runningTasks.some((other) => other.nodeId === nodeId && other.stateAt > stateAt);
+  const isRuntimeError = ({ reason }: TaskView): boolean =>
+    RUNTIME_ERROR_PATTERN.test(reason) && !reason.includes("no space left");
+  return new Map(
+    rejectedTasks.filter((task) => isRuntimeError(task) && isCausedByNode(task)).map((task) => [task.nodeId, task]),
+  );
+}
+
+function runtimeProblem({ conditions }: NodeView, rejectedTask: TaskView | undefined): ProblemDetails | undefined {
+  if (rejectedTask === undefined || conditions !== undefined) return undefined;
+  return {
+    kind: "node_degraded",
+    severity: "warning",
+    summary: "could not start a container that other nodes run",
+    reason: `${rejectedTask.name}: ${rejectedTask.reason}`,
+    remedy: "Repair Docker on the host. This warning ends when another task starts there.",
   };
 }
 

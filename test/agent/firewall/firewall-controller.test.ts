@@ -7,6 +7,7 @@ import type { NetworkView } from "../../../src/ports/node-network.ts";
 import { Conntrack } from "../../../workers/agent/network/firewall/conntrack.ts";
 import type { DockerFirewall } from "../../../workers/agent/network/firewall/docker-firewall.ts";
 import type { FirewallHost } from "../../../workers/agent/network/firewall/firewall-host.ts";
+import { parseForwardChains } from "../../../workers/agent/network/firewall/forward-filter.ts";
 import { FirewallController } from "../../../workers/agent/network/firewall/firewall-controller.ts";
 import { planFirewall } from "../../../workers/agent/network/firewall/plan-firewall.ts";
 import { ANTI_SPOOFING_TABLE } from "../../../workers/agent/network/firewall/anti-spoofing-rules.ts";
@@ -58,6 +59,9 @@ class FakeHost implements FirewallHost {
     return Promise.resolve();
   }
   shortenTimeWait = (): Promise<string | undefined> => Promise.resolve(this.timeWaitFault);
+  forwardChain = "";
+  readForwardChains = (): Promise<ReadonlyMap<string, string>> =>
+    Promise.resolve(new Map([["inet filter forward", this.forwardChain]]));
   readDockerFirewall(): Promise<DockerFirewall> {
     const bridge = this.bridgeChain === undefined ? {} : { bridgeChain: this.bridgeChain };
     return Promise.resolve({ dockerUser: { "iptables-nft": this.chain }, prerouting: {}, ...bridge });
@@ -387,4 +391,41 @@ test("when the conntrack TIME_WAIT timeout cannot be shortened, the firewall war
   await part.apply(viewWith("10.210.1.11"));
   expect(host.isThere).toBe(true);
   expect(warnings).toEqual([expect.stringMatching(/nf_conntrack_tcp_timeout_time_wait to 5 EROFS/)]);
+});
+
+describe("the forward chain of the host's own firewall", () => {
+  const chain = (policy: string, ...rules: readonly string[]): string =>
+    `table inet filter {\n\tchain forward {\n\t\ttype filter hook forward priority filter; policy ${policy};\n\t\t${rules.join("\n\t\t")}\n\t}\n}\n`;
+
+  test.each([
+    ["drop", [], true],
+    ["drop", ["ct state established,related accept", 'iifname "wg0" oifname "eth0" accept'], true],
+    ["drop", ["ct state vmap { invalid : drop, established : accept }"], true],
+    ["accept", ["counter packets 1 bytes 60 reject with icmpx admin-prohibited", 'iifname "davit*" accept'], true],
+    ["accept", ["ct state invalid drop"], false],
+    ["drop", ['iifname "davit*" accept', 'oifname "davit*" accept', "drop"], false],
+    ["drop", ['iifname != "eth0" accept'], false],
+    ["drop", ["ip saddr 10.0.0.0/8 accept"], false],
+    ["drop", ["counter packets 0 bytes 0 jump DOCKER-USER"], false],
+  ])("with the policy %s and the rules %j, the chain is reported: %s", async (policy, rules, isReported) => {
+    host.forwardChain = chain(policy, ...rules);
+    await part.apply(viewOf([]));
+    expect(part.failure?.includes("'inet filter forward' drops") ?? false).toBe(isReported);
+  });
+
+  test("a chain that is added later is reported, until it accepts davit's interfaces", async () => {
+    await part.apply(viewOf([]));
+    host.forwardChain = chain("drop");
+    await clock.advance(30_000);
+    await part.apply(viewOf([]));
+    expect(part.failure).toContain('iifname "davit*" accept');
+    host.forwardChain = chain("drop", 'iifname "davit*" accept');
+    await part.apply(viewOf([]));
+    expect(part.failure).toBeUndefined();
+  });
+
+  test("only chains that filter forwarded IPv4 packets are checked", () => {
+    const others = [chain("drop").replace("inet", "ip6"), chain("drop").replaceAll("forward", "input")];
+    expect(parseForwardChains([...others, chain("drop")].join(""))).toEqual(["inet filter forward"]);
+  });
 });

@@ -30,6 +30,12 @@ test.each([
   ["no key", { ...good, ...silent, hasKey: false }, "n2 has not sent its WireGuard key", "journalctl -u davit-agent"],
   ["no host", { ...good, ...silent, hostAnswers: false }, "does not answer n1 at 192.0.2.2", "davit node inspect n2"],
   [
+    "a host that drops all input",
+    { ...good, ...silent, hostAnswers: false },
+    "does not answer",
+    "allow UDP port 51820",
+  ],
+  [
     "no handshake",
     { ...without("handshakeAgoS"), ...silent },
     "packets to UDP 192.0.2.2:51820 or their replies are lost",

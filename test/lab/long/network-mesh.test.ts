@@ -178,6 +178,17 @@ describe("traffic between containers", () => {
     expect(await lab.on("n1", "cat /sys/class/net/davit-wg/ifindex")).toBe(before);
   });
 
+  test("routing rules that another program deletes are restored long before the next periodic check", async () => {
+    const listRules = (): Promise<string> => lab.on("n2", "ip rule | grep '^73' || true");
+    const before = await listRules();
+    expect(before).not.toBe("");
+    // Two rounds, because the periodic check might restore the rules once by chance.
+    for (let round = 0; round < 2; round++) {
+      await lab.on("n2", "ip rule | grep -o '^73[0-9]*' | sed 's/^/rule del pref /' | ip -batch -");
+      await waitUntil("the rules are back", 5_000, async () => (await listRules()) === before);
+    }
+  });
+
   test("traffic between containers resumes within 10 s after the WireGuard process is killed", async () => {
     const addresses = await addressesOf("web");
     await lab.on("n3", "systemctl kill -s KILL davit-wireguard");

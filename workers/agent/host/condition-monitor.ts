@@ -18,8 +18,9 @@ type ConditionFacts = Pick<Welcome["node"], "conditions" | "uncheckedConditions"
 export type ConditionMonitorContext = {
   readonly clock: Clock;
   readonly readResources: () => HostResources;
-  readonly network: Pick<NetworkStages, "hasBaseFailure" | "ingressFailure">;
+  readonly network: Pick<NetworkStages, "baseFailure" | "ingressFailure">;
   readonly unreachablePeers: () => readonly NodeId[];
+  readonly isShuttingDown: () => boolean;
   /** Called when the facts have changed. */
   readonly onChange: () => void;
 };
@@ -45,6 +46,8 @@ export class ConditionMonitor {
 
   start(): void {
     this.#timer = this.#context.clock.after(CHECK_INTERVAL_MS, () => this.start());
+    // During a shutdown of the host, systemd stops the ingress proxy and refuses to start it.
+    if (this.#context.isShuttingDown()) return;
     const facts = this.#check();
     if (JSON.stringify(facts) === JSON.stringify(this.#facts)) return;
     this.#facts = facts;
@@ -68,7 +71,11 @@ export class ConditionMonitor {
         states.flatMap(([name, { result, reason }]) => (result === "bad" ? [[name, { reason }]] : [])),
       ),
       uncheckedConditions: states.flatMap(([name, { result }]) => (result === "unchecked" ? [name] : [])),
-      meshCheck: { hasSetupFailed: network.hasBaseFailure, unreachablePeers: unreachablePeers() },
+      meshCheck: {
+        hasSetupFailed: network.baseFailure !== undefined,
+        ...(network.baseFailure === undefined ? {} : { reason: network.baseFailure }),
+        unreachablePeers: unreachablePeers(),
+      },
     };
   }
 

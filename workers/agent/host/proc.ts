@@ -1,7 +1,7 @@
 // Reads the host's boot id, memory usage, CPU time and disk space from the kernel. The reads are small, and nothing is
 // cached.
 
-import { readFileSync, statfsSync } from "node:fs";
+import { accessSync, constants, readFileSync, statfsSync } from "node:fs";
 import type { Capacity, FileSystemUsage, HostResources } from "./resource-pressure.ts";
 
 export function readBootId(): string {
@@ -52,9 +52,26 @@ export function readHostResources(paths: readonly string[]): HostResources {
 function fileSystemUsage(path: string): readonly FileSystemUsage[] {
   try {
     const { bavail, blocks, bsize, ffree, files } = statfsSync(path);
-    return [{ path, bytes: { free: bavail * bsize, total: blocks * bsize }, inodes: { free: ffree, total: files } }];
+    return [
+      {
+        path,
+        bytes: { free: bavail * bsize, total: blocks * bsize },
+        inodes: { free: ffree, total: files },
+        isReadOnly: isReadOnly(path),
+      },
+    ];
   } catch {
     // Docker's data directory may have been moved or unmounted since Docker last named it.
     return [];
+  }
+}
+
+/** The kernel makes a file system read-only after disk errors. */
+function isReadOnly(path: string): boolean {
+  try {
+    accessSync(path, constants.W_OK);
+    return false;
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === "EROFS";
   }
 }

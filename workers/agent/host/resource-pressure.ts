@@ -1,8 +1,15 @@
 // Decides whether the host is running out of disk space, inodes or memory. The reasons have no current figures, because
 // the coordinator stores each change of a reason. Pure.
 
+import { READ_ONLY_SUFFIX } from "../../../src/core/model/node-conditions.ts";
+
 export type Capacity = { readonly free: number; readonly total: number };
-export type FileSystemUsage = { readonly path: string; readonly bytes: Capacity; readonly inodes: Capacity };
+export type FileSystemUsage = {
+  readonly path: string;
+  readonly bytes: Capacity;
+  readonly inodes: Capacity;
+  readonly isReadOnly?: boolean;
+};
 export type HostResources = { readonly fileSystems: readonly FileSystemUsage[]; readonly memoryBytes: Capacity };
 
 /** A resource is low if less than this fraction is free, and also less than its minimum below. */
@@ -20,7 +27,8 @@ function isLow({ free, total }: Capacity, minimum: number, isActive: boolean): b
 
 /** Returns the reason for the condition `disk`, if any. `isActive` says whether the node has that condition now. */
 export function diskPressure({ fileSystems }: HostResources, isActive: boolean): string | undefined {
-  for (const { path, bytes, inodes } of fileSystems) {
+  for (const { path, bytes, inodes, isReadOnly } of fileSystems) {
+    if (isReadOnly === true) return `the disk of ${path} ${READ_ONLY_SUFFIX}`;
     if (isLow(bytes, MIN_DISK_BYTES, isActive)) return `the disk of ${path} has little or no space left`;
     if (isLow(inodes, MIN_INODES, isActive)) return `the disk of ${path} has few or no inodes left`;
   }

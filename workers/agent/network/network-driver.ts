@@ -67,11 +67,10 @@ class NetworkDriver {
     return this.#appliedVersion;
   }
 
-  /** Describes the current problems, or is undefined if there are none. */
+  /** Describes the current problems, except those that `failure` describes. Undefined if there are none. */
   get problem(): string | undefined {
-    return this.#problems.size === 0
-      ? undefined
-      : [...this.#problems].map(([name, reason]) => `${name}: ${reason}`).join("; ");
+    const problems = [...this.#problems].filter(([name, reason]) => reason !== this.#failures.get(name));
+    return problems.length === 0 ? undefined : problems.map(([name, reason]) => `${name}: ${reason}`).join("; ");
   }
 
   get failure(): string | undefined {
@@ -135,7 +134,7 @@ class NetworkDriver {
     try {
       await controller.apply(view);
       this.#failures.set(controller.name, controller.failure);
-      this.#setProblem(controller.name, controller.error);
+      this.#setProblem(controller.name, controller.failure ?? controller.error);
       if (!this.#loop.isStopped) this.#context.onControllerApplied(controller, view);
       return true;
     } catch (error) {
@@ -206,9 +205,9 @@ export class NetworkStages {
     return problems.length === 0 ? undefined : problems.join("; ");
   }
 
-  /** Whether the network that containers need could not be set up. */
-  get hasBaseFailure(): boolean {
-    return this.#baseStage.failure !== undefined;
+  /** The reason why the network that containers need does not work, if any. */
+  get baseFailure(): string | undefined {
+    return this.#baseStage.failure;
   }
 
   /** The reason why the ingress does not work at all, if any. A single rejected route does not count. */

@@ -14,6 +14,7 @@ import type { Conntrack } from "./conntrack.ts";
 import { planDockerAcceptRules, planDockerRuleRemoval } from "./docker-firewall.ts";
 import { nodeAddresses } from "./rule-inputs.ts";
 import type { FirewallHost } from "./firewall-host.ts";
+import { findForwardingFault } from "./forward-filter.ts";
 import { FIREWALL_TABLE } from "./names.ts";
 import { planFirewall } from "./plan-firewall.ts";
 import { ANTI_SPOOFING_TABLE } from "./anti-spoofing-rules.ts";
@@ -63,6 +64,8 @@ export class FirewallController implements NetworkController {
   /** The times (since boot) of the last full reload and of the last check that the tables exist. */
   #reloadedAtMs = Number.NEGATIVE_INFINITY;
   #checkedAtMs = Number.NEGATIVE_INFINITY;
+  #forwardingCheckedAtMs = Number.NEGATIVE_INFINITY;
+  #forwardingFault: string | undefined;
   #bridgeIndex: string | undefined;
   #areLinksPrepared = false;
   #loggedTimeWaitError: string | undefined;
@@ -77,7 +80,11 @@ export class FirewallController implements NetworkController {
   }
 
   get error(): string | undefined {
-    return this.#deps.antiSpoofing.error;
+    return this.#forwardingFault ?? this.#deps.antiSpoofing.error;
+  }
+
+  get failure(): string | undefined {
+    return this.#forwardingFault;
   }
 
   apply(view: NetworkView): Promise<void> {
@@ -139,6 +146,16 @@ export class FirewallController implements NetworkController {
     await this.#shortenTimeWait();
     await this.#openDockerFirewall(view.node.nodeName);
     await this.#prepareBridge(view);
+    await this.#checkForwarding();
+  }
+
+  /** A known fault is checked at each retry, so that its repair shows soon. */
+  async #checkForwarding(): Promise<void> {
+    const { host, clock } = this.#deps;
+    const isDue = clock.bootMs() - this.#forwardingCheckedAtMs >= RULES_CHECK_INTERVAL_MS;
+    if (!isDue && this.#forwardingFault === undefined) return;
+    this.#forwardingCheckedAtMs = clock.bootMs();
+    this.#forwardingFault = findForwardingFault(await host.readForwardChains());
   }
 
   /**

@@ -28,6 +28,8 @@ export interface FirewallHost {
   setHairpin(): Promise<void>;
   /** Makes the kernel expire closed connections sooner. Returns the reason if that fails. */
   shortenTimeWait(): Promise<string | undefined>;
+  /** Returns the output of `nft list chain` for each chain of another program on the forward hook, by name. */
+  readForwardChains(): Promise<ReadonlyMap<string, string>>;
   readDockerFirewall(): Promise<DockerFirewall>;
   /** Runs a command. Rejects with its error output unless it exits with 0. */
   mustRun(action: string, argv: readonly string[]): Promise<void>;

@@ -9,7 +9,8 @@ import { type HostCommand, mustRun } from "../run-command.ts";
 import { type DockerFirewall, IPTABLES_PROGRAMS, type IptablesProgram } from "./docker-firewall.ts";
 import type { NodeAddresses } from "./rule-inputs.ts";
 import type { FirewallHost } from "./firewall-host.ts";
-import { SERVICE_ROUTE_PROTOCOL } from "./names.ts";
+import { parseForwardChains } from "./forward-filter.ts";
+import { FIREWALL_TABLE, SERVICE_ROUTE_PROTOCOL } from "./names.ts";
 import { BRIDGE_CHANGES, KernelWatch, type Monitor, RULE_CHANGES } from "./kernel-watch.ts";
 
 const BRIDGE_FILTERING_PATH = "/proc/sys/net/bridge/bridge-nf-call-iptables";
@@ -103,6 +104,14 @@ export class LinuxHost implements FirewallHost {
     return Number(await readKernelFile(TIME_WAIT_PATH)) <= TIME_WAIT_SECONDS
       ? undefined
       : writeKernelFile(TIME_WAIT_PATH, String(TIME_WAIT_SECONDS));
+  }
+
+  async readForwardChains(): Promise<ReadonlyMap<string, string>> {
+    const names = parseForwardChains((await this.#run(["nft", "list", "chains"])).stdout);
+    const listings = new Map<string, string>();
+    for (const name of names.filter((chain) => !chain.startsWith(`${FIREWALL_TABLE} `)))
+      listings.set(name, (await this.#run(["nft", "list", "chain", ...name.split(" ")])).stdout);
+    return listings;
   }
 
   async readDockerFirewall(): Promise<DockerFirewall> {

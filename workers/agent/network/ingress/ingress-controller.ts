@@ -234,7 +234,7 @@ export class IngressController implements NetworkController {
     const workers = await this.#proxy.workers();
     if (workers === undefined) {
       if (target.certificateFiles !== undefined) return await this.#start();
-      this.#startError = "the configuration of the ingress proxy cannot be written";
+      this.#startError = `the configuration of the ingress proxy cannot be written: ${this.error}`;
       return;
     }
     const { pendingRoutes, isOutdated, errors } = await this.#proxy.sync(workers, target);
@@ -376,7 +376,7 @@ export class IngressController implements NetworkController {
       await this.#context.unit.start();
       this.#reloadedAtMs = undefined;
     } catch (error) {
-      this.#startError = "the ingress proxy does not start";
+      this.#startError = `the ingress proxy does not start: ${reasonOf(error)}`;
       this.#addProblem(`HTTP routes are not served on this node: ${reasonOf(error)}`);
     }
   }

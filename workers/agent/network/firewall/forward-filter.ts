@@ -1,0 +1,37 @@
+// Finds a chain of the host's own nftables firewall that drops all traffic of containers. davit cannot overrule such a
+// chain, and its checks between agents do not notice it, because their packets are never forwarded. Pure.
+
+/** Returns "FAMILY TABLE CHAIN" for each IPv4 base chain on the forward hook, given the output of `nft list chains`. */
+export function parseForwardChains(listing: string): readonly string[] {
+  return listing.split(/^table /m).flatMap((block) => {
+    const table = /^(?:ip|inet) \S+/.exec(block)?.[0];
+    if (table === undefined) return [];
+    const chains = block.matchAll(/chain (\S+) \{[^}]*type filter hook forward /g);
+    return [...chains].map(([, chain]) => `${table} ${chain}`);
+  });
+}
+
+/** Describes the first chain that drops container traffic. `listings` maps chains to the output of `nft list chain`. */
+export function findForwardingFault(listings: ReadonlyMap<string, string>): string | undefined {
+  const name = [...listings].find(([, listing]) => dropsContainerTraffic(listing))?.[0];
+  if (name === undefined) return undefined;
+  return `the nftables chain '${name}' drops the traffic of containers (add the rules 'iifname "davit*" accept' and 'oifname "davit*" accept' at its top)`;
+}
+
+const UNCONDITIONAL_DROP = /^(counter( packets \d+ bytes \d+)? )?(log( prefix "[^"]*")? )?(drop|reject)\b/;
+
+/** A rule that might accept the traffic counts as accepting it, so that a working node is never reported. */
+function dropsContainerTraffic(listing: string): boolean {
+  const rules = listing.split("\n").map((line) => line.trim());
+  const decisiveRule = rules.find((rule) => UNCONDITIONAL_DROP.test(rule) || mayAccept(rule));
+  return decisiveRule === undefined ? listing.includes("policy drop;") : UNCONDITIONAL_DROP.test(decisiveRule);
+}
+
+/** Whether the rule might accept a new connection between two of davit's interfaces. */
+function mayAccept(rule: string): boolean {
+  if (rule.includes("policy ") || !/\b(accept|jump|goto|vmap|queue)\b/.test(rule)) return false;
+  const states = /\bct state (\{[^}]*\}|vmap \{[^}]*\}|[a-z,]+)/.exec(rule)?.[1];
+  if (states !== undefined && !states.includes("new")) return false;
+  const interfaceMatches = [...rule.matchAll(/\b[io]if(?:name)? (\{[^}]*\}|"[^"]*")/g)];
+  return interfaceMatches.length === 0 || interfaceMatches.some(([names]) => /"(davit|d?a?v?i?\*)/.test(names));
+}
