@@ -43,7 +43,8 @@ export async function runPass(transports: CopyTransports, copy: Copy, isFinal: b
   const needed = neededSpace(changes, !isReplica && !isTargetEmpty);
   const { folderId } = await call(to, "prepareCopy", { ...names, isReplica, isFinal, needed }, { signal });
   // The first step also sets the attributes of the top folder, which the second does only if it has a file to send.
-  if (!isTargetEmpty || changes.isListEmpty) await send(transports, copy, isFinal, { kind: "delete" });
+  if (!isTargetEmpty || changes.isListEmpty)
+    await send(transports, copy, isFinal, { kind: "delete", isUpdateNext: !changes.isListEmpty });
   const { space, holeBytes } = changes;
   if (!changes.isListEmpty) await send(transports, copy, isFinal, { kind: "update", space, holeBytes });
   await call(from, "saveListing", { ...names, folderId, keep: target.folderIds }, { signal });

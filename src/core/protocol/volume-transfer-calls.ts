@@ -44,7 +44,7 @@ type CopySource = CopyNames & { readonly isFinal: boolean };
 
 /** `delete` removes the files that the source no longer has. `update` sends the files that the last scan selected. */
 export type SendStep =
-  | { readonly kind: "delete" }
+  | { readonly kind: "delete"; readonly isUpdateNext?: boolean }
   | ({ readonly kind: "update" } & Pick<Changes, "holeBytes" | "space">);
 
 /** The containers that `pauseUsers` has paused, and the systemd timer that resumes them if nothing else does. */

@@ -79,7 +79,7 @@ const CHANGES = {
 };
 
 function fill(): void {
-  write(`mkdir current next empty; echo 1.0.1 > current/VERSION; echo 1.0.2 > next/VERSION; touch -d 2020-01-01 */VERSION
+  write(`mkdir current next empty; echo 1.0.1 > current/VERSION; echo 1.0.2 > next/VERSION; touch -d 2020-01-01 */VERSION small
     ln -s /etc/hostname link; mkfifo fifo; touch '#comment' $'new\\nline' $'caf\\xe9' ' space' '*'
     setfattr -n user.mark -v 1 a; setfattr -n trusted.mark -v 1 small; setfacl -m u:33:r a/large`);
 }

@@ -25,7 +25,11 @@ const ATTRIBUTE_OPTIONS = [
 
 function stepOptions(step: SendStep, sendList: string): readonly string[] {
   if (step.kind === "delete")
-    return "--recursive --links --devices --specials --delete --existing --ignore-existing --ignore-errors".split(" ");
+    return [
+      ..."--recursive --links --devices --specials --delete --existing --ignore-existing --ignore-errors".split(" "),
+      // If a file has become a folder, rsync would give the folder's time to that file, which the complete replica shares.
+      ...(step.isUpdateNext === true ? ["--omit-dir-times"] : []),
+    ];
   return [
     // With --ignore-times, rsync rewrites each listed file, even if only its mode or owner differs.
     ..."--from0 --ignore-times --force --links --hard-links --devices --specials".split(" "),
