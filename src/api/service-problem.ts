@@ -189,8 +189,9 @@ export function exitProblem(
   const looping = liveTasks.find(({ id }) => isInCrashLoop(state.taskStatus.get(id), nowMs));
   if (looping === undefined) return undefined;
   const { name, attempt } = taskView(world, looping);
-  const reason = `${name}: it has ended repeatedly, and attempt ${attempt} has run for less than ${RECOVERY_MS / 60_000} minutes`;
-  return { cause: "exit", reason, hint: EXIT_HINT, taskId: looping.id };
+  const reason = `${name}: it has failed repeatedly, and attempt ${attempt} has run for less than ${RECOVERY_MS / 60_000} minutes`;
+  const hint = `see davit events for the reasons. If the node was not the cause, ${EXIT_HINT}`;
+  return { cause: "exit", reason, hint, taskId: looping.id };
 }
 
 /**

@@ -83,6 +83,8 @@ describe("a nearly full disk", () => {
     for (const [name, image] of engine.localImages)
       if (PULLED.includes(name))
         engine.localImages.set(name, { ...image, repoDigests: ["registry.lab/web@sha256:ab"] });
+    // Earlier versions left this entry.
+    await disk.write("images.json", JSON.stringify({ "": clock.nowMs() }));
     const resolveImage = async (image: string) => (image.includes("@") ? response : { reason: "not a digest" });
     const diskSpace = () => ({ free: 1, total: 100 });
     const collection = new ImageCollector({

@@ -262,6 +262,7 @@ export class FakeEngine implements ContainerEngine {
 
   async inspectImage(reference: string): Promise<EngineImage | undefined> {
     this.#recordCall("inspectImage", reference);
+    if (reference === "") throw new EngineError("unreachable", "Docker redirects a request with an empty image name");
     return this.localImages.get(reference) ?? [...this.localImages.values()].find(({ id }) => id === reference);
   }
 

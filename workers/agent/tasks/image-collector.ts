@@ -153,7 +153,8 @@ export class ImageCollector {
     const runningTasks = [...assignments.tasks.values()].filter(({ desired }) => desired === "running");
     return new Set([
       ...runningTasks.flatMap(({ container }) => namesOf(container.image)),
-      ...view.containers.map(({ imageId }) => imageId),
+      // The image ID of a container that was just created is not known yet.
+      ...view.containers.flatMap(({ imageId }) => (imageId === "" ? [] : imageId)),
     ]);
   }
 
@@ -166,6 +167,8 @@ export class ImageCollector {
     const lastUsed: Record<string, number> = {
       ...((await readState(disk, IMAGE_USAGE_FILE)) as ImageLastUsed | undefined),
     };
+    // Earlier versions stored an empty ID, which Docker cannot inspect.
+    delete lastUsed[""];
     for (const id of core.view.imageIds) lastUsed[id] = nowMs;
     core.view.imageIds.clear();
     for (const reference of [...core.view.images.keys()].flatMap(namesOf)) lastUsed[reference] ??= nowMs;
