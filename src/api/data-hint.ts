@@ -1,10 +1,10 @@
 // Builds the hint for a task that cannot run because its volume's data is unavailable. The task cannot move to another
 // node, so the usual hints about placement and lost nodes would mislead. Pure.
 
+import { nodeName } from "../core/commands/volumes/volume-deletions.ts";
 import { engineCondition } from "../core/facts/nodes.ts";
 import { templateOf } from "../core/facts/tasks.ts";
 import { volumeHold } from "../core/facts/volume-holds.ts";
-import type { NodeId } from "../core/model/ids.ts";
 import type { Node, Service, Task, Volume } from "../core/model/records.ts";
 import type { World } from "../core/model/world.ts";
 import { volumeNames } from "../core/place/placement-request.ts";
@@ -22,11 +22,12 @@ export function taskDataHint(world: World, nowMs: number, task: Task | undefined
 export function dataHint(world: World, nowMs: number, { mode }: Service, names: readonly string[]): string | undefined {
   // A global service has a separate volume on each node.
   if (mode.kind === "global" || mode.kind === "global-job") return undefined;
-  for (const volume of world.state.volume.values()) {
-    const hint = names.includes(volume.name) ? hintForVolume(world, nowMs, volume) : undefined;
+  const volumes = [...world.state.volume.values()].filter(({ name }) => names.includes(name));
+  for (const volume of volumes) {
+    const hint = hintForVolume(world, nowMs, volume);
     if (hint !== undefined) return hint;
   }
-  return undefined;
+  return hintForSplitVolumes(world, volumes) ?? hintForOldCopies(world, volumes);
 }
 
 export function isDataUnavailable(world: World, service: Service, names: readonly string[]): boolean {
@@ -39,25 +40,50 @@ function hintForVolume(world: World, nowMs: number, volume: Volume): string | un
   const { id, name } = volume;
   const hold = volumeHold(state, volume);
   if (hold !== undefined) return hold.hint;
-  const { nodeIds = [], staleNodeIds = [], isMissing } = state.volumePin.get(id) ?? {};
+  const { nodeIds = [], isMissing } = state.volumePin.get(id) ?? {};
   const view = volumeView(state, volume);
   const ageMsOf = (time: string): number => nowMs - Date.parse(time);
   const hints = nodeIds.map((nodeId) =>
     hintForNode(world, state.node.get(nodeId), name, recoveryAdvice(view, ageMsOf)),
   );
   if (hints.length > 0 && !hints.includes(undefined)) return hints[0];
-  if (isMissing === true) return recoveryAdvice(view, ageMsOf, view.nodes[0]);
-  if (nodeIds.length > 0 || !isOnEveryUsableNode(world, staleNodeIds)) return undefined;
-  const promote = view.copy?.at === undefined ? "" : `davit volume promote ${name} (from the second copy) or `;
-  return `run ${promote}davit volume use ${name} --node NODE (from the old copy on that node). To start with an empty volume, add a node`;
+  return isMissing === true ? recoveryAdvice(view, ageMsOf, view.nodes[0]) : undefined;
 }
 
-/** No task starts on an old copy by itself, so a volume that was given up needs a node without one. */
-function isOnEveryUsableNode({ state, presence }: World, old: readonly NodeId[]): boolean {
-  const usable = [...state.node.values()].filter(
-    ({ id, availability }) => availability === "active" && presence.get(id) === "ready",
+/** A restore or a `forget` changes the node of one volume, while a task needs all of its volumes on the same node. */
+function hintForSplitVolumes({ state }: World, volumes: readonly Volume[]): string | undefined {
+  const located = volumes.flatMap(({ id, name }) => {
+    const [nodeId, ...otherNodeIds] = state.volumePin.get(id)?.nodeIds ?? [];
+    return nodeId === undefined || otherNodeIds.length > 0 ? [] : [{ name, node: nodeName(state, nodeId) }];
+  });
+  const [first] = located;
+  const other = located.find(({ node }) => node !== first?.node);
+  if (first === undefined || other === undefined) return undefined;
+  const moves = `davit volume move ${other.name} ${first.node}, or davit volume move ${first.name} ${other.node}`;
+  return `${first.name} is on ${first.node} and ${other.name} is on ${other.node}, but a task needs both on one node. Run ${moves}. To go on without the data on ${other.node}, run davit volume forget ${other.name} --node ${first.node}`;
+}
+
+/** No task starts on an old copy by itself, so the volumes that were given up need a node without one. */
+function hintForOldCopies({ state, presence }: World, volumes: readonly Volume[]): string | undefined {
+  const pins = volumes.map((volume) => ({ volume, nodeIds: [], staleNodeIds: [], ...state.volumePin.get(volume.id) }));
+  const located = pins.find(({ nodeIds }) => nodeIds.length > 0);
+  const usableIds = [...state.node.values()]
+    .filter(({ id, availability }) => availability === "active" && presence.get(id) === "ready")
+    .map(({ id }) => id);
+  const obstacles = (located?.nodeIds ?? usableIds).map((nodeId) =>
+    pins.find(({ nodeIds, staleNodeIds }) => nodeIds.length === 0 && staleNodeIds.some((id) => id === nodeId)),
   );
-  return usable.length > 0 && usable.every(({ id }) => old.includes(id));
+  const volume = obstacles[0]?.volume;
+  if (volume === undefined || obstacles.includes(undefined)) return undefined;
+  const { name } = volume;
+  const [nodeId] = located?.nodeIds ?? [];
+  if (located !== undefined && nodeId !== undefined) {
+    const node = nodeName(state, nodeId);
+    return `${located.volume.name} is on ${node}, which has an old copy of ${name}. To go on with that copy, run davit volume use ${name} --node ${node}. To start with an empty volume, run davit volume move ${located.volume.name} NODE`;
+  }
+  const hasReplica = volumeView(state, volume).copy?.at !== undefined;
+  const promote = hasReplica ? `davit volume promote ${name} (from the second copy) or ` : "";
+  return `run ${promote}davit volume use ${name} --node NODE (from the old copy on that node). To start with an empty volume, add a node`;
 }
 
 /** Returns the hint for a volume whose data is on this node, or undefined if the node is available. */

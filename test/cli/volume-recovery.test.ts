@@ -86,3 +86,19 @@ test("a deployment warns if no second node can take a volume's copy", async () =
   backend.model.node("n2");
   expect(JSON.stringify(await deploy(client, stack))).not.toContain("second copy");
 });
+
+test.each([
+  { logs: { nodeIds: [N2], madeOn: [N2] }, command: "davit volume move shop_logs n1" },
+  { logs: { nodeIds: [], old: [N1] }, command: "davit volume use shop_logs --node n1" },
+])("if a service's volumes keep it from every node, its hint names $command", async ({ logs, command }) => {
+  const { backend, client } = await serveShop();
+  const service = serviceOf("shop", "store", { replicas: 1, volume: "shop_data" });
+  const { container } = service.template;
+  const mounts = container.mounts.flatMap((mount) => [mount, { ...mount, volume: "shop_logs", target: "/logs" }]);
+  const template = { ...service.template, container: { ...container, mounts } };
+  await deploy(client, stackOf("shop", [{ ...service, template }]));
+  const { volume, volumePin } = backend.model.state;
+  for (const { id, name } of volume.values()) if (name === "shop_logs") volumePin.set(id, { id, ...logs });
+  backend.run(20_000);
+  expect((await client("GET /v1/services/{ref}", { ref: "shop_store" })).problem?.hint).toContain(command);
+});
