@@ -78,13 +78,20 @@ function patchedMeshEndpoint(
 export function confirmDead(input: { readonly ref: string; readonly isConnected: boolean }): Command<Node> {
   return (state, { nowMs }) => {
     const node = findByNameOrId("node", state.node.values(), input.ref);
-    if (node.confirmedDeadAtMs !== undefined) return unchanged(node);
+    const [cluster] = state.cluster.values();
+    const { formerlyDeadNodeIds = [] } = cluster ?? {};
+    const isFormerlyDead = formerlyDeadNodeIds.includes(node.id);
+    if (node.confirmedDeadAtMs !== undefined && !isFormerlyDead) return unchanged(node);
     if (input.isConnected) {
       throw new DavitError("conflict", `cannot confirm ${node.name} as dead: it is connected`, {
         hint: `to move its tasks to other nodes: davit node drain ${node.name}`,
       });
     }
     const changeSet = new ChangeSet();
+    if (cluster !== undefined && isFormerlyDead) {
+      const others = formerlyDeadNodeIds.filter((id) => id !== node.id);
+      changeSet.change({ op: "put", kind: "cluster", record: { ...cluster, formerlyDeadNodeIds: others } });
+    }
     const record = changeSet.replace("node", node, { ...node, confirmedDeadAtMs: nowMs });
     changeSet.event(nodeEvent("node.confirmed_dead", record, "its tasks are replaced at once"));
     return changeSet.finish(record);

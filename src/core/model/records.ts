@@ -54,6 +54,11 @@ export type Cluster = {
   readonly clock?: { readonly bootId: string; readonly wallMs: WallMs; readonly bootMs: number };
   /** Set after a restore, until all nodes have reported their volumes: the names of those that have not. */
   readonly awaitedNodes?: readonly string[];
+  /**
+   * Set together with `awaitedNodes`: the nodes that the backup lists as dead. They may have returned since with newer
+   * data, so they are awaited until a user confirms them dead again.
+   */
+  readonly formerlyDeadNodeIds?: readonly NodeId[];
   readonly uncheckedHosts?: readonly UncheckedHost[];
 };
 

@@ -17,8 +17,9 @@ export function holdVolumes(backup: State, reports: NodeReports, adoption: Adopt
     .filter(({ nodeId }) => !state.node.has(nodeId))
     .map(({ name, endpoint }): UncheckedHost => ({ name, host: endpoint.host, isUnknown: true }));
   const awaitedNodes = nodes.map(({ name }) => name).sort();
+  const formerlyDeadNodeIds = nodes.flatMap(({ id, confirmedDeadAtMs }) => (confirmedDeadAtMs === undefined ? [] : id));
   const changes: Change[] = [
-    { op: "put", kind: "cluster", record: { ...clusterOf(state), awaitedNodes, uncheckedHosts } },
+    { op: "put", kind: "cluster", record: { ...clusterOf(state), awaitedNodes, formerlyDeadNodeIds, uncheckedHosts } },
   ];
   for (const id of state.volumeTransfer.keys()) changes.push({ op: "delete", kind: "volumeTransfer", id });
   for (const { stagedAtMs, stagedHistories: _histories, ...record } of state.volumeReplica.values())
@@ -26,7 +27,7 @@ export function holdVolumes(backup: State, reports: NodeReports, adoption: Adopt
   // A restore of a volume may have completed long ago. Repeating it would replace newer data.
   const restores = [...state.volumeBackup.values()].filter(({ run }) => run?.kind === "restore");
   for (const { run: _run, ...record } of restores) changes.push({ op: "put", kind: "volumeBackup", record });
-  const silentNodes = nodes.filter(({ id, confirmedDeadAtMs }) => !reports.has(id) && confirmedDeadAtMs === undefined);
+  const silentNodes = nodes.filter(({ id }) => !reports.has(id));
   const notes = [...adoption.notes];
   if (state.volumeTransfer.size + restores.length > 0)
     notes.push(

@@ -21,14 +21,16 @@ export function reviewInventories(
   { nowMs, newId }: Pick<CommandContext, "nowMs" | "newId">,
 ): CommandOutcome<void> {
   const changeSet = new ChangeSet();
-  const { awaitedNodes, uncheckedHosts = [], ...cluster } = clusterOf(state);
+  const { awaitedNodes, formerlyDeadNodeIds = [], uncheckedHosts = [], ...cluster } = clusterOf(state);
   const putCluster = (record: Cluster): void => {
     if (!deepEqual(record, clusterOf(state))) changeSet.change({ op: "put", kind: "cluster", record });
   };
   const nodes = [...state.node.values()];
   const silentNodes = nodes.filter(({ id }) => !inventories.has(id));
   const isAfterRestore = awaitedNodes !== undefined;
-  const stillAwaited = silentNodes.filter(({ confirmedDeadAtMs }) => confirmedDeadAtMs === undefined);
+  const stillAwaited = silentNodes.filter(
+    ({ id, confirmedDeadAtMs }) => confirmedDeadAtMs === undefined || formerlyDeadNodeIds.includes(id),
+  );
   if (isAfterRestore && stillAwaited.length > 0) {
     putCluster({ ...clusterOf(state), awaitedNodes: stillAwaited.map(({ name }) => name).sort() });
     return changeSet.finish(undefined);

@@ -3,7 +3,7 @@
 
 import { expect, test } from "vitest";
 import { removeService } from "../../../src/core/commands/services.ts";
-import { confirmDead } from "../../../src/core/commands/nodes.ts";
+import { confirmDead, updateNode } from "../../../src/core/commands/nodes.ts";
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
 import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
 import { stageOfBackup } from "../../../src/core/commands/volumes/due-backups.ts";
@@ -67,6 +67,20 @@ test("after a restore, a volume waits for a node that is down, and is not pruned
   await cluster.wait();
   expect(cluster.view()).toMatchObject({ nodes: ["n2"], oldOn: ["n1"] });
   expect(cluster.view().hold).toBeUndefined();
+});
+
+test("after a restore, a volume also waits for a node that the backup lists as dead", async () => {
+  const cluster = await started();
+  await cluster.run(confirmDead({ ref: "n2", isConnected: false }));
+  const backup = cluster.backUp();
+  await cluster.run(updateNode({ ref: "n2", patch: { availability: "active" } }));
+  await cluster.move("n2");
+  await cluster.write("b");
+  cluster.setReady("n2", false);
+  await cluster.restore(backup);
+  await expect(cluster.write("lost")).rejects.toThrow("the coordinator was restored, and n2 may have newer data");
+  await cluster.run(confirmDead({ ref: "n2", isConnected: false }));
+  expect(cluster.view().hold?.reason).toBe("newer data may be on n2");
 });
 
 test("a node refuses a task on data that a move left behind, whatever the coordinator says", async () => {
