@@ -78,11 +78,19 @@ function replay(seed: number): number {
   return violation === undefined ? 0 : 1;
 }
 
+/** Prints violations while a sweep runs, so that nobody has to wait for its last seed. */
+function printViolations(violations: Sweep["violations"]): void {
+  for (const { seed, invariant, sentence } of violations)
+    console.error(`seed ${seed} violates ${invariant}: ${sentence}`);
+}
+
 function sweepInThisProcess(first: number, count: number): Sweep {
   const sweep = emptySweep();
   for (let seed = first; seed < first + count; seed++) {
     if (values.progress) console.error(`seed ${seed}`);
+    const known = sweep.violations.length;
     addSeed(sweep, optionsOf(seed));
+    if (values.progress && !values.json) printViolations(sweep.violations.slice(known));
     if (values.stop && sweep.violations.length > 0) break;
   }
   return sweep;
@@ -98,9 +106,7 @@ async function sweepInProcesses(first: number, count: number, workers: number): 
       const part = await sweepInChildProcess(from, next - from);
       addSweep(sweep, part);
       if (!values.progress) continue;
-      // Print violations immediately instead of after the last seed.
-      for (const { seed, invariant, sentence } of part.violations)
-        console.error(`seed ${seed} violates ${invariant}: ${sentence}`);
+      printViolations(part.violations);
       console.error(`${sweep.seeds} of ${count} seeds, ${sweep.violations.length} violations`);
     }
   };

@@ -4,6 +4,7 @@
 import type { Command } from "../../../src/core/commands/command.ts";
 import { wakeServices } from "../../../src/core/commands/idle-scaling.ts";
 import { confirmDead, removeNode, updateNode } from "../../../src/core/commands/nodes.ts";
+import { removeService } from "../../../src/core/commands/services.ts";
 import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { startService, stopService } from "../../../src/core/commands/stop-start.ts";
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
@@ -95,6 +96,17 @@ export class DataOperator {
         void this.run(`deploy ${stack.name}`, deployStack(stack));
   }
 
+  /** Does what `davit restore` advises for services that its backup lacks: deploys their stacks, or removes them. */
+  redeploy(): void {
+    const services = [...this.#input.cluster.state.service.values()];
+    const declared = this.#input.stacks.flatMap((stack) => stack.services.map(({ name }) => name));
+    for (const { id, name } of services)
+      if (!declared.includes(name)) void this.run(`service-rm ${name}`, removeService({ ref: id }));
+    for (const stack of this.#input.stacks)
+      if (services.some((service) => service.stack === stack.name))
+        void this.run(`deploy ${stack.name}`, deployStack(stack));
+  }
+
   /** `onAccepted` runs just before the change is submitted. Resolves with false if davit refuses the command. */
   async run(what: string, command: Command<unknown>, onAccepted?: (state: State) => void): Promise<boolean> {
     const { machine, simulation } = this.#input.cluster;
@@ -128,8 +140,10 @@ export class DataOperator {
     return this.#input.cluster.nodes.find((host) => host.id === id);
   }
 
-  readonly #move: Action = ({ id, name }, host) => {
-    const node = this.#chance.happens(0.7) ? host.name : undefined;
+  readonly #move: Action = (volume, host) => this.move(volume, this.#chance.happens(0.7) ? host : undefined);
+
+  readonly move = ({ id, name }: Volume, host: Host | undefined): Promise<boolean> => {
+    const node = host?.name;
     return this.run(`move ${name} to ${node ?? "any node"}`, moveVolume({ ref: id, node, worldOf: this.worldOf }));
   };
 
@@ -285,11 +299,13 @@ export class DataOperator {
     );
   };
 
-  /** `docker system prune --volumes` deletes a volume that no running container uses. */
-  readonly #deleteOutsideDavit: Action = ({ name }, host) => {
+  /** `docker system prune --volumes` deletes a volume that no running container uses. Some users remove the container too. */
+  readonly #deleteOutsideDavit: Action = ({ id, name }, anyHost) => {
     const { model, checks, cluster } = this.#input;
+    const host = (this.#chance.happens(0.5) && this.#hostOf(cluster.state.volumePin.get(id)?.nodeIds[0])) || anyHost;
     const users = model.usersOf(host, name);
-    if (!host.isUp || !model.diskOf(host).entries.has(name) || users.some(({ state }) => state !== "exited")) return;
+    const isProtected = users.some(({ state }) => state !== "exited") && this.#chance.happens(0.3);
+    if (!host.isUp || !model.diskOf(host).entries.has(name) || isProtected) return;
     cluster.simulation.journal.write("fault", `somebody deletes ${name} on ${host.name}`);
     for (const container of users) host.engine.remove(container);
     checks.destroy(host, name);

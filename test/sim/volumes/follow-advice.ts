@@ -10,7 +10,8 @@ import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";
 import type { DataOperator } from "./data-operator.ts";
 
-const COMMAND = /davit (?:volume (promote|restore|use|forget) ([\w.-]*\w)(?: --node (\w+))?|node confirm-dead (\w+))/g;
+const COMMAND =
+  /davit (?:volume (promote|restore|use|forget|move) ([\w.-]*\w)(?:(?: --node)? (n\d|NODE))?|node confirm-dead (\w+))/g;
 /** A command that davit has accepted this often has not helped, so the user goes on to the next one. */
 const MAX_REPEATS = 2;
 
@@ -24,10 +25,11 @@ export class AdviceFollower {
     this.#operator = operator;
   }
 
-  /** Activates the nodes, starts the services, and runs one command for each hint. */
+  /** Deploys the stacks again, activates the nodes, starts the services, and runs one command for each hint. */
   async act(): Promise<void> {
     const { state, nodes, running } = this.#cluster;
     if (running === undefined) return;
+    this.#operator.redeploy();
     for (const { id, name } of nodes.filter((host) => host.isSupervised))
       void this.#operator.run(`active ${name}`, updateNode({ ref: id, patch: { availability: "active" } }));
     for (const { id, name } of state.service.values())
@@ -45,6 +47,8 @@ export class AdviceFollower {
   async #follow(hint: string): Promise<void> {
     const { nodes } = this.#cluster;
     for (const [, verb, name, node, deadNode] of hint.matchAll(COMMAND)) {
+      // The second copy is the best way out, so the user takes no other while davit names it.
+      if (verb === "promote") return void (await this.#run(verb, name, undefined));
       const named = node ?? deadNode;
       for (const host of named === "NODE" ? nodes : [nodes.find((one) => one.name === named)]) {
         const key = `${verb} ${name} ${host?.name}`;
@@ -61,6 +65,7 @@ export class AdviceFollower {
     const volume = [...this.#cluster.state.volume.values()].find((one) => one.name === name);
     if (volume === undefined) return host?.isSupervised === false && (await operator.confirmDead(host));
     if (verb === "promote") return await operator.promote(volume);
+    if (verb === "move") return await operator.move(volume, host);
     if (verb === "restore") return await operator.restore(volume, host);
     if (verb === "forget") return await operator.forget(volume, host);
     return host !== undefined && (await operator.use(volume, host));

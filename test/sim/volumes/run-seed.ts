@@ -1,8 +1,10 @@
 // Runs one simulation of volumes from a seed: a small cluster with all volume controllers, a user who works with data,
 // and random faults. After the faults, the user follows davit's advice, and all services must run again (D4).
 
+import { volumeView } from "../../../src/api/volumes/volume-views.ts";
 import { commandContextFactory } from "../../../src/coordinator/backend.ts";
 import { createVolumeControllers } from "../../../src/coordinator/volumes/volume-controllers.ts";
+import { mountsVolume } from "../../../src/core/commands/volumes/volume-users.ts";
 import type { StackSpec } from "../../../src/core/model/service-spec.ts";
 import { parseStagingName } from "../../../src/core/model/staging-volume.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
@@ -158,6 +160,12 @@ class VolumeRun {
       );
       if (!tasks.some((task) => state.taskStatus.get(task.id)?.state === "running"))
         return `${name} does not run: ${tasks.map((task) => task.waitReason ?? state.taskStatus.get(task.id)?.reason).join("; ")}`;
+    }
+    for (const volume of state.volume.values()) {
+      const { copy, noCopyReason, nodes: dataNodes } = volumeView(state, volume);
+      const isUsed = [...state.service.values()].some((service) => mountsVolume(state, service, volume));
+      if (isUsed && volume.copy !== undefined && (copy?.at ?? copy?.message ?? noCopyReason) === undefined)
+        return `${volume.name} on ${dataNodes.join()} has no second copy, and davit does not say why`;
     }
     for (const host of members) {
       const staging = [...this.#model.diskOf(host).entries.keys()].find(parseStagingName);
