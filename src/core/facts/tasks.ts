@@ -4,6 +4,7 @@
 // to the coordinator. Its replacement is delayed until that lease has expired, allowing for clock drift (Gray and
 // Cheriton, 1989). Pure.
 
+import { deepEqual } from "../model/canonical.ts";
 import { DEFAULT_TASK_LEASE_MS } from "../model/lease.ts";
 import type { Service, ServiceVersion, Task, TaskState, TaskStatus } from "../model/records.ts";
 import type { TaskTemplate } from "../model/service-spec.ts";
@@ -161,7 +162,10 @@ export function isResizeRefused(state: State, task: Task): boolean {
 export function isCurrent(state: State, service: Service, version: ServiceVersion, task: Task): boolean {
   if (task.force < service.force || isResizeRefused(state, task)) return false;
   if (task.specVersion === version.version) return true;
-  return state.serviceVersion.get(versionKey(service.id, task.specVersion))?.templateHash === version.templateHash;
+  const own = state.serviceVersion.get(versionKey(service.id, task.specVersion));
+  if (own?.templateHash !== version.templateHash) return false;
+  // A version that a restore has adopted has the hash of the original, but allows only the nodes that it was found on.
+  return task.nodeId !== undefined || deepEqual(own.spec.template.placement, version.spec.template.placement);
 }
 
 /** Whether the task has failed since its limits were changed. */

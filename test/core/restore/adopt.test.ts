@@ -4,6 +4,7 @@
 import { describe, expect, test } from "vitest";
 import type { Command } from "../../../src/core/commands/command.ts";
 import { addImage } from "../../../src/core/commands/images.ts";
+import { updateNode } from "../../../src/core/commands/nodes.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
 import type { NodeStateReport } from "../../../src/core/model/node-state-report.ts";
@@ -302,6 +303,19 @@ describe("images after a restore", () => {
     const backup = copyState(now.state);
     pushAndDeploy("b");
     expectRedeployKeepsTasks(now, backup, "own.test/same");
+  });
+
+  test("deploying the same file frees a waiting task from the node on which the restore found it", () => {
+    const now = clusterOf(2);
+    const backup = copyState(now.state);
+    const stack = stackOf("shop", [serviceOf("shop", "web", { replicas: 1 })]);
+    apply(now, deployStack(stack));
+    const { world } = restored(now, backup);
+    const [{ nodeId = expect.fail("no node") } = expect.fail("no task")] = world.state.task.values();
+    apply(world, updateNode({ ref: nodeId, patch: { availability: "drain", drainDeadlineMs: 1_000 } }));
+    expect(runningIds(world)).toEqual([]);
+    apply(world, deployStack(stack));
+    expect(runningIds(world)).toHaveLength(1);
   });
 
   test("deploying the same file keeps a digest that was pulled after the backup", () => {
