@@ -1,6 +1,6 @@
 // Runs the simulator with each mutant (a deliberate bug) and prints the invariant and seed that caught it. Exits with 1
 // if a mutant survives, or if the unmodified code violates an invariant. Usage: npm run sim:mutants [-- --seeds N]
-// [--workers N] [--only PART_OF_NAME]
+// [--workers N] [--only PART_OF_NAME] [--volumes]
 
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -19,6 +19,7 @@ const { values } = parseArgs({
     seeds: { type: "string", default: "2000" },
     workers: { type: "string", default: "2" },
     only: { type: "string", default: "" },
+    volumes: { type: "boolean", default: false },
   },
 });
 
@@ -28,14 +29,21 @@ async function run(mutant: Mutant): Promise<Outcome> {
   const trigger = [
     ...(mutant.faults === undefined ? [] : ["--faults", mutant.faults.join(",")]),
     ...(mutant.jobs === undefined ? [] : ["--jobs", `${mutant.jobs}`]),
+    ...(mutant.actions === undefined ? [] : ["--actions", mutant.actions.join(",")]),
   ];
-  const rounds = trigger.length === 0 ? [[]] : [trigger, []];
+  const kind = kindFlags(mutant);
+  const rounds = trigger.length === 0 ? [kind] : [[...kind, ...trigger], kind];
 
   for (const more of rounds) {
     const outcome = await simulate(mutant, ["--seeds", `${Math.ceil(all / rounds.length)}`, ...more]);
     if (outcome.isCaught) return outcome;
   }
   return { isCaught: false, message: `survived ${all} seeds` };
+}
+
+/** Returns the flags that select the simulation which runs the mutant's code. */
+function kindFlags({ actions }: Mutant): readonly string[] {
+  return actions === undefined ? [] : ["--volumes"];
 }
 
 async function simulate(mutant: Mutant | undefined, more: readonly string[]): Promise<Outcome> {
@@ -85,12 +93,15 @@ async function watchProgress(child: {
 
 async function main(): Promise<number> {
   const startedMs = performance.now();
-  const sound = await simulate(undefined, ["--seeds", "20"]);
-  if (sound.isCaught) {
+  const chosen = MUTANTS.filter(
+    ({ name, actions }) => name.includes(values.only) && (!values.volumes || actions !== undefined),
+  );
+  for (const flags of new Map(chosen.map((mutant) => [mutant.actions === undefined, kindFlags(mutant)])).values()) {
+    const sound = await simulate(undefined, ["--seeds", "20", ...flags]);
+    if (!sound.isCaught) continue;
     console.log(`the simulator finds something without any mutant: ${sound.message}`);
     return 1;
   }
-  const chosen = MUTANTS.filter(({ name }) => name.includes(values.only));
   const waiting = [...chosen];
   const survivors: string[] = [];
   const work = async (): Promise<void> => {

@@ -1,10 +1,11 @@
 // Runs the simulator with a range of seeds and prints the violations. Exits with 1 if an invariant is violated, and
 // with 2 on invalid arguments. `--seed` alone runs one seed; with `--seeds` it sets the first seed. Usage: npm run sim
 // -- [--seeds N] [--seed SEED] [--trace] [--json] [--workers N] [--storm SECONDS] [--nodes N] [--faults a,b] [--jobs N]
-// [--stop] [--progress] [--volumes]
+// [--stop] [--progress] [--volumes [--actions a,b]]
 
 import { parseArgs } from "node:util";
 import { runSeed, type RunOptions } from "../test/sim/run-seed.ts";
+import { ACTION_NAMES } from "../test/sim/volumes/data-operator.ts";
 import { FAULTS } from "../test/sim/workload/faults.ts";
 import {
   addSeed,
@@ -17,6 +18,7 @@ import {
 } from "../test/sim/sweep.ts";
 import type { Sweep } from "../test/sim/sweep.ts";
 
+const FAULT_NAMES = FAULTS.map(({ name }) => name);
 const DEFAULT_SEEDS = 100;
 /**
  * Each worker process runs this many seeds and is then replaced. This limits memory use and lets all workers finish at
@@ -32,6 +34,7 @@ const { values } = parseArgs({
     nodes: { type: "string" },
     faults: { type: "string" },
     jobs: { type: "string" },
+    actions: { type: "string" },
     workers: { type: "string", default: "1" },
     volumes: { type: "boolean", default: false },
     stop: { type: "boolean", default: false },
@@ -56,16 +59,18 @@ function optionsOf(seed: number): RunOptions {
     ...(values.storm === undefined ? {} : { stormMs: integerOption("storm", 1) * 1_000 }),
     ...(values.nodes === undefined ? {} : { nodes: integerOption("nodes", 1) }),
     ...(values.jobs === undefined ? {} : { jobs: integerOption("jobs", 0) }),
-    ...(values.faults === undefined ? {} : { faults: parseFaults(values.faults) }),
+    ...(values.faults === undefined ? {} : { faults: parseNames("fault", values.faults, FAULT_NAMES) }),
+    ...(values.actions === undefined ? {} : { actions: parseNames("action", values.actions, ACTION_NAMES) }),
   };
 }
 
-function parseFaults(text: string): readonly string[] {
-  const names = text.split(",");
-  const unknown = names.find((name) => !FAULTS.some((fault) => fault.name === name));
-  if (unknown === undefined) return names;
-  console.error(`sim: there is no fault "${unknown}"; there are: ${FAULTS.map((fault) => fault.name).join(", ")}`);
-  process.exit(2);
+function parseNames<Name extends string>(noun: string, text: string, known: readonly Name[]): readonly Name[] {
+  return text.split(",").map((name) => {
+    const found = known.find((one) => one === name);
+    if (found !== undefined) return found;
+    console.error(`sim: there is no ${noun} "${name}"; there are: ${known.join(", ")}`);
+    process.exit(2);
+  });
 }
 
 /** Runs one seed, and prints its full trace if requested. */
@@ -116,7 +121,7 @@ async function sweepInProcesses(first: number, count: number, workers: number): 
 }
 
 async function sweepInChildProcess(first: number, count: number): Promise<Sweep> {
-  const passed = (["storm", "nodes", "faults", "jobs"] as const).flatMap((name) =>
+  const passed = (["storm", "nodes", "faults", "jobs", "actions"] as const).flatMap((name) =>
     values[name] === undefined ? [] : [`--${name}`, values[name]],
   );
   const flags = (["stop", "volumes"] as const).flatMap((name) => (values[name] ? [`--${name}`] : []));

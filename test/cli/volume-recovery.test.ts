@@ -88,8 +88,8 @@ test("a deployment warns if no second node can take a volume's copy", async () =
 });
 
 test.each([
-  { logs: { nodeIds: [N2], madeOn: [N2] }, command: "davit volume move shop_logs n1" },
-  { logs: { nodeIds: [], old: [N1] }, command: "davit volume use shop_logs --node n1" },
+  { logs: { nodeIds: [N2], createdOnNodeIds: [N2] }, command: "davit volume move shop_logs n1" },
+  { logs: { nodeIds: [], staleNodeIds: [N1] }, command: "davit volume use shop_logs --node n1" },
 ])("if a service's volumes keep it from every node, its hint names $command", async ({ logs, command }) => {
   const { backend, client } = await serveShop();
   const service = serviceOf("shop", "store", { replicas: 1, volume: "shop_data" });

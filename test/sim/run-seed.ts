@@ -20,6 +20,7 @@ import { Operator } from "./workload/operator.ts";
 import { UntrustedClients } from "./workload/untrusted-clients.ts";
 import { ServiceGenerator } from "./workload/services.ts";
 import type { SeededRandom } from "./kernel/seeded-random.ts";
+import type { ActionName } from "./volumes/data-operator.ts";
 import { Cluster } from "./world/cluster.ts";
 
 const FAULT_PHASE_MS = 240_000;
@@ -52,6 +53,8 @@ export type RunOptions = {
   readonly jobs?: number;
   /** Runs the simulation of volumes instead. */
   readonly isAboutVolumes?: boolean;
+  /** The user of that simulation does only these things, and no faults happen unless `faults` names some. */
+  readonly actions?: readonly ActionName[];
 };
 
 /**

@@ -1,6 +1,8 @@
 // Defines the type of a mutant: a deliberate bug, given as one text replacement in one function, that the simulator
 // must catch.
 
+import type { ActionName } from "../volumes/data-operator.ts";
+
 export type Mutant = {
   readonly name: string;
   /** The function, constant or Class.method to change. It may be in any file. */
@@ -12,4 +14,6 @@ export type Mutant = {
   readonly faults?: readonly string[];
   /** The number of jobs per stack that exposes the bug. If absent, the number is random. */
   readonly jobs?: number;
+  /** The user's actions that expose the bug. If present, the simulation of volumes runs. */
+  readonly actions?: readonly ActionName[];
 };

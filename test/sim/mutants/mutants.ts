@@ -8,6 +8,7 @@ import { MOVE_MUTANTS } from "./move-mutants.ts";
 import { ROUTE_MUTANTS } from "./route-mutants.ts";
 import type { Mutant } from "./mutant.ts";
 import { TRIAL_MUTANTS } from "./trial-mutants.ts";
+import { VOLUME_MUTANTS } from "./volume-mutants.ts";
 
 const NODE_LOSS = ["host loses power", "node isolated", "node cut from coordinator", "node clogged"] as const;
 
@@ -354,4 +355,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...JOB_MUTANTS,
   ...ROUTE_MUTANTS,
   ...MOVE_MUTANTS,
+  ...VOLUME_MUTANTS,
 ];

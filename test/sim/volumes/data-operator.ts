@@ -40,7 +40,31 @@ export type DataOperatorInput = {
   readonly findings: ViolationRecorder;
   readonly stacks: readonly StackSpec[];
   readonly clients: () => SimVolumeClients | undefined;
+  /** If absent, a random part of all actions is used. */
+  readonly actions: readonly ActionName[] | undefined;
 };
+
+export const ACTION_NAMES = [
+  "move",
+  "stop",
+  "lose node",
+  "drain",
+  "promote",
+  "forget",
+  "use",
+  "import",
+  "restore",
+  "backup",
+  "prune",
+  "delete outside davit",
+  "remove stack",
+  "restore coordinator",
+  "fill disk",
+  "fail reads",
+  "remove node",
+] as const;
+export type ActionName = (typeof ACTION_NAMES)[number];
+const FREQUENT_ACTIONS: readonly ActionName[] = ["move", "move", "stop", "lose node", "restore coordinator"];
 
 type Action = (volume: Volume, host: Host) => unknown;
 
@@ -56,26 +80,28 @@ export class DataOperator {
   constructor(input: DataOperatorInput) {
     this.#input = input;
     this.#chance = input.cluster.simulation.chance.fork("data operator");
-    const always: readonly Action[] = [this.#move, this.#move, this.#toggleService, this.#loseNode, this.#loseNode];
-    const others: readonly Action[] = [
-      this.#drain,
-      this.promote,
-      this.#forget,
-      this.use,
-      this.#import,
-      this.#restore,
-      this.#backUp,
-      this.#prune,
-      this.#deleteOutsideDavit,
-      this.#removeStack,
-      this.#restoreCoordinator,
-      this.#restoreCoordinator,
-      this.#fillDisk,
-      this.#failReads,
-      this.#removeNode,
-    ];
+    const byName: Readonly<Record<ActionName, Action>> = {
+      move: this.#move,
+      stop: this.#toggleService,
+      "lose node": this.#loseNode,
+      drain: this.#drain,
+      promote: this.promote,
+      forget: this.#forget,
+      use: this.use,
+      import: this.#import,
+      restore: this.#restore,
+      backup: this.#backUp,
+      prune: this.#prune,
+      "delete outside davit": this.#deleteOutsideDavit,
+      "remove stack": this.#removeStack,
+      "restore coordinator": this.#restoreCoordinator,
+      "fill disk": this.#fillDisk,
+      "fail reads": this.#failReads,
+      "remove node": this.#removeNode,
+    };
     // Each run leaves some actions out, so that the others happen more often.
-    this.#actions = [...always, ...others.filter(() => this.#chance.happens(0.6))];
+    const names = input.actions ?? [...FREQUENT_ACTIONS, ...ACTION_NAMES.filter(() => this.#chance.happens(0.6))];
+    this.#actions = names.map((name) => byName[name]);
   }
 
   act(): void {
@@ -303,6 +329,8 @@ export class DataOperator {
   readonly #deleteOutsideDavit: Action = ({ id, name }, anyHost) => {
     const { model, checks, cluster } = this.#input;
     const host = (this.#chance.happens(0.5) && this.#hostOf(cluster.state.volumePin.get(id)?.nodeIds[0])) || anyHost;
+    // The last copy is rarely deleted too, so that most runs have something to recover from.
+    if (cluster.state.volumePin.get(id)?.isMissing === true && this.#chance.happens(0.95)) return;
     const users = model.usersOf(host, name);
     const isProtected = users.some(({ state }) => state !== "exited") && this.#chance.happens(0.3);
     if (!host.isUp || !model.diskOf(host).entries.has(name) || isProtected) return;

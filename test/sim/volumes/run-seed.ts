@@ -66,9 +66,10 @@ class VolumeRun {
   readonly #operator: DataOperator;
   readonly #faults: FaultInjector;
   readonly #chance: SeededRandom;
+  readonly #recoveredServiceIds = new Set<string>();
   #clients: SimVolumeClients | undefined;
 
-  constructor({ seed, nodes, isTraced = false, faults }: RunOptions) {
+  constructor({ seed, nodes, isTraced = false, actions, faults = actions && [] }: RunOptions) {
     const chance = new SeededRandom(`volumes ${seed}`);
     const cluster = new Cluster({
       seed: `volumes ${seed}`,
@@ -100,7 +101,15 @@ class VolumeRun {
     const kinds = FAULTS.filter(
       ({ name }) => faults?.includes(name) ?? (DATA_FAULTS.test(name) && chance.happens(part)),
     );
-    this.#operator = new DataOperator({ cluster, model, checks, findings, stacks, clients: () => this.#clients });
+    this.#operator = new DataOperator({
+      cluster,
+      model,
+      checks,
+      findings,
+      stacks,
+      actions,
+      clients: () => this.#clients,
+    });
     this.#faults = new FaultInjector(cluster, kinds, new UntrustedClients(findings, cluster));
     [this.#cluster, this.#findings, this.#model, this.#checks, this.#chance] = [
       cluster,
@@ -154,13 +163,8 @@ class VolumeRun {
     const deletions = [...state.volumeDeletion.values()].flatMap(({ targets }) => targets);
     const members = nodes.filter(({ isSupervised }) => isSupervised);
     if (deletions.some(({ nodeId }) => members.some(({ id }) => id === nodeId))) return "a deletion has not finished";
-    for (const { id, name } of state.service.values()) {
-      const tasks = [...state.task.values()].filter(
-        ({ serviceId, desired }) => serviceId === id && desired === "running",
-      );
-      if (!tasks.some((task) => state.taskStatus.get(task.id)?.state === "running"))
-        return `${name} does not run: ${tasks.map((task) => task.waitReason ?? state.taskStatus.get(task.id)?.reason).join("; ")}`;
-    }
+    const [stoppedService] = this.#stoppedServices();
+    if (stoppedService !== undefined) return stoppedService;
     for (const volume of state.volume.values()) {
       const { copy, noCopyReason, nodes: dataNodes } = volumeView(state, volume);
       const isUsed = [...state.service.values()].some((service) => mountsVolume(state, service, volume));
@@ -172,6 +176,18 @@ class VolumeRun {
       if (staging !== undefined) return `${staging} is left on ${host.name}`;
     }
     return undefined;
+  }
+
+  /** Describes the services that do not run. One that has run since the faults ended may sleep. */
+  #stoppedServices(): readonly string[] {
+    const { service, task, taskStatus } = this.#cluster.state;
+    return [...service.values()].flatMap(({ id, name, asleep }) => {
+      const tasks = [...task.values()].filter(({ serviceId, desired }) => serviceId === id && desired === "running");
+      const isRunning = tasks.some((one) => taskStatus.get(one.id)?.state === "running");
+      if (isRunning) this.#recoveredServiceIds.add(id);
+      if (isRunning || (asleep !== undefined && this.#recoveredServiceIds.has(id))) return [];
+      return `${name} does not run: ${tasks.map((one) => one.waitReason ?? taskStatus.get(one.id)?.reason).join("; ")}`;
+    });
   }
 
   result(seed: number): RunResult {
