@@ -181,11 +181,11 @@ class VolumeRun {
   /** Describes the services that do not run. One that has run since the faults ended may sleep. */
   #stoppedServices(): readonly string[] {
     const { service, task, taskStatus } = this.#cluster.state;
-    return [...service.values()].flatMap(({ id, name, asleep }) => {
+    return [...service.values()].flatMap(({ id, name, idleReplicas }) => {
       const tasks = [...task.values()].filter(({ serviceId, desired }) => serviceId === id && desired === "running");
       const isRunning = tasks.some((one) => taskStatus.get(one.id)?.state === "running");
       if (isRunning) this.#recoveredServiceIds.add(id);
-      if (isRunning || (asleep !== undefined && this.#recoveredServiceIds.has(id))) return [];
+      if (isRunning || (idleReplicas !== undefined && this.#recoveredServiceIds.has(id))) return [];
       return `${name} does not run: ${tasks.map((one) => one.waitReason ?? taskStatus.get(one.id)?.reason).join("; ")}`;
     });
   }
