@@ -182,6 +182,7 @@ describe("commands that change the cluster", () => {
     expect((await client("GET /v1/nodes/{ref}", { ref: "n1" })).availability).toBe("pause");
     expect(await cli.run("node", "activate", "n1")).toBe(0);
     expect(await cli.run("node", "update", "n1", "--name", "first", "--address", "10.0.0.99:2222")).toBe(0);
+    expect(cli.stderr).toContain("davit has not tried this address yet");
     const first = await client("GET /v1/nodes/{ref}", { ref: "first" });
     expect([first.address, first.availability]).toEqual(["10.0.0.99:2222", "active"]);
     expect(await cli.run("node", "update", "first")).toBe(2);

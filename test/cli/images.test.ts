@@ -193,6 +193,14 @@ secrets: {npm: {environment: NPM_TOKEN}, rc: {file: .env}}`);
   );
 });
 
+test("build.platforms takes precedence over the service's platform", async () => {
+  const { run, calls } = await buildingUser(
+    "services: {web: {platform: linux/amd64, build: {platforms: [linux/arm64]}}}",
+  );
+  await run(["deploy", "--build", "--detach"]);
+  expect(calls()).toContain("--platform linux/arm64 ");
+});
+
 test("a build with BUILDX_BUILDER loads its result into Docker, so that no older image is sent", async () => {
   const { client, cwd, calls } = await buildingUser("services: {web: {build: .}}");
   await new Harness({ client, cwd, env: { PATH: cwd, BUILDX_BUILDER: "remote" } }).run("deploy", "--build", "--detach");

@@ -200,3 +200,11 @@ test("if Docker is down on a full disk, the remedy is to free space", () => {
   const problems = problemsIn({ nodes: [nodeView("n1", { conditions: [...conditions], engineTrouble: "down" })] });
   expect(problems.find(({ kind }) => kind === "node_engine_down")?.remedy).toContain("Free disk space");
 });
+
+test.each(["davit node update n1 --host-key SHA256:a+b/c", "davit node update n1 --address 192.0.2.22:2222"])(
+  "if the message of a lost node has the command '%s', that command is the whole remedy",
+  (command) => {
+    const [problem] = problemsIn({ nodes: [nodeView("n1", { presence: "lost", message: `it changed: ${command}` })] });
+    expect(problem?.remedy.match(/davit .*/)?.[0]).toBe(command);
+  },
+);

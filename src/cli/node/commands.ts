@@ -275,6 +275,8 @@ const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
       this,
       `${node.name} is at ${node.address}${flags.hostKey === undefined ? "" : `, with the host key ${flags.hostKey}`}${generic.length === 0 ? "" : ` and has ${generic.join(" ")}`}`,
     );
+    if (flags.address !== undefined && flags.hostKey === undefined)
+      printInfo(this, "davit has not tried this address yet; davit node ls shows whether the node connects");
   },
 });
 

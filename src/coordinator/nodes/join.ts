@@ -334,7 +334,7 @@ function memberAtAddress(state: State, { host, port }: JoinRequest, error: unkno
 }
 
 /** Describes the older nodes that have the address of a node that has just joined. */
-function describeReplacedNodes({ node: nodes }: State, id: NodeId): readonly string[] {
+export function describeReplacedNodes({ node: nodes }: State, id: NodeId): readonly string[] {
   const joined = nodes.get(id);
   return [...nodes.values()]
     .filter((node) => node.id !== id && deepEqual([node.address, node.jump], [joined?.address, joined?.jump]))

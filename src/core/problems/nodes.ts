@@ -96,7 +96,8 @@ function downProblem(
   const remedy =
     presence === "confirmed dead"
       ? `If it works again, run davit node activate ${name}. Otherwise run davit node rm --force ${name}.`
-      : `Check that the host runs and answers SSH. If it does, run systemctl start davit-agent on it. If it has a new address, run davit node update ${name} --address ADDRESS. If it is gone for good, run davit node confirm-dead ${name}.`;
+      : (remedyFromMessage(message) ??
+        `Check that the host runs and answers SSH. If it does, run systemctl start davit-agent on it. If it has a new address, run davit node update ${name} --address ADDRESS. If it is gone for good, run davit node confirm-dead ${name}.`);
   if (presence !== "silent" || !isFailoverSuspended) return { kind: "node_down", ...commonFields, remedy, presence };
   const effect =
     "too many nodes are silent, so its tasks are not replaced. They may be down, and do not count as healthy";
@@ -108,6 +109,13 @@ function downProblem(
     remedy,
     presence,
   };
+}
+
+/** The message of a node with a new host key or a new address has the command that reconnects it. */
+function remedyFromMessage(message: string): string | undefined {
+  const [command, option] = /davit node update \S+ (--host-key|--address) [^\s;]+/.exec(message) ?? [];
+  if (command === undefined) return undefined;
+  return option === "--address" ? `Run ${command}` : `If you know why the host has a new key, run ${command}`;
 }
 
 /** `engineTrouble` is the error message while the node's container engine is not responding. */

@@ -290,6 +290,17 @@ test("a separate replica shares no files with the data that its node already has
   expect(to.sh(`find ${COPYING} -type f -links +1`).trim()).toBe("");
 });
 
+test.each([
+  ["that folder", "$(stat -c %i _data)", "accepted"],
+  ["another folder, as on a clone", "1", "a volume data exists there"],
+])("the check before a move, if the target has data and a history of %s", async (_, inode, expected) => {
+  const file = { clusterId: "c", inode: "%s", legacyTransfer: "", history: { lineage: { supersedes: [] } } };
+  to.sh(
+    `mkdir -p ${DATA}; cd volumes/data; touch _data/x; printf '${JSON.stringify(file)}' ${inode} > davit-history.json`,
+  );
+  expect(await checkMove().then(() => "accepted", String)).toContain(expected);
+});
+
 test("the programs of a move get a low priority on both nodes, except in the last pass", async () => {
   const lowPriorityOperations = (): readonly string[] => [from, to].flatMap((host) => [...host.lowPriorityOperations]);
   await copy();

@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { AddressChangeController } from "../../../src/coordinator/nodes/address-change-controller.ts";
+import { describeReplacedNodes } from "../../../src/coordinator/nodes/join.ts";
 import { releaseJumpHosts, verifyHostKey } from "../../../src/coordinator/nodes/node-access.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { asId } from "../../../src/core/model/ids.ts";
@@ -116,4 +117,10 @@ test.each([
   controller.start();
   await clock.advance(6_000);
   expect(controller.adviceFor(lost)).toBe(expected);
+});
+
+test("the join of a reinstalled host names the node that had its address", () => {
+  const nodes = [nodeAt("n2", "192.0.2.2"), nodeAt("n3", "192.0.2.3"), nodeAt("n3-2", "192.0.2.3")];
+  const state = { ...emptyState(), node: new Map(nodes.map((node) => [node.id, node])) };
+  expect(describeReplacedNodes(state, asId("n3-2"))).toEqual([expect.stringContaining("davit node rm --force n3")]);
 });

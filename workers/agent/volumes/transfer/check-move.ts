@@ -1,10 +1,10 @@
 // Checks a node for problems that would make a volume move fail. The checks run before the services are stopped, so a
 // rejected move causes no outage.
 
-import { existsSync } from "node:fs";
 import { opendir } from "node:fs/promises";
 import { dirname } from "node:path";
 import { DavitError } from "../../../../src/core/model/errors.ts";
+import { hasHistory } from "../has-history.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { usedSpace } from "../space.ts";
 import { createStaging, discardStaging } from "../staging.ts";
@@ -57,7 +57,7 @@ async function checkNoUnmanagedData(context: OperationContext, volume: string, i
   const existing = await context.volumes.inspect(volume);
   if (existing === undefined) return;
   const path = await dataPathOf(context, volume);
-  if (isKnown || existsSync(`${dirname(path)}/davit-history.json`) || (await isEmpty(path))) return;
+  if (isKnown || (await hasHistory(context.clusterId, existing)) || (await isEmpty(path))) return;
   throw new DavitError("conflict", `a volume ${volume} exists there, with data that davit does not manage`, {
     hint: `choose another node. Or, if that data is not needed, run docker volume rm ${volume} on that node, then move the volume again`,
   });
