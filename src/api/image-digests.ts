@@ -3,7 +3,7 @@
 
 import type { ImageCheckView } from "../contract/images.ts";
 import type { Command, DigestLookup, DigestSource } from "../core/commands/command.ts";
-import { followsTag } from "../core/commands/image-digests.ts";
+import { followsTag, runningDigest } from "../core/commands/image-digests.ts";
 import { currentVersion } from "../core/commands/versions.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { NodeId } from "../core/model/ids.ts";
@@ -15,6 +15,7 @@ import { optionalField } from "./view-helpers.ts";
 const MAX_INSPECTED_NODES = 32;
 /** The number of nodes that ask the registry. There are several, because not every node may reach it. */
 const MAX_RESOLVING_NODES = 3;
+const LOCAL_IMAGE_REASON = "it was built or loaded on a node";
 
 type ResolvedCommand<Result> = { readonly command: Command<Result>; readonly warnings: readonly string[] };
 
@@ -52,6 +53,12 @@ export async function withImageDigests<Result>(
       throw new DavitError("unavailable", `${message}; nothing was deployed`, {
         hint: "try again later, or leave out --pull to keep the images that run",
       });
+    // Without a digest, a node would run whatever it has under the tag, which may be an image that was rolled back.
+    const fallback =
+      pinnedImages.has(lookup.image) || result.reason === LOCAL_IMAGE_REASON
+        ? undefined
+        : runningDigest(backend.world().state, lookup.image);
+    if (fallback !== undefined) digests.set(keyOf(lookup), fallback);
     if (pull || pinnedImages.has(lookup.image)) warnings.push(message);
   };
   await Promise.all([...lookups.values()].map(resolve));
@@ -75,7 +82,12 @@ export async function checkImages(backend: Backend, stack: string | undefined): 
     const view = { service: spec.name, image, ...optionalField("digest", imageDigest) };
     if ("reason" in result) return { ...view, state: "unknown", reason: result.reason };
     if (imageDigest === undefined)
-      return { ...view, latestDigest: result.digest, state: "unknown", reason: "its version records no digest" };
+      return {
+        ...view,
+        latestDigest: result.digest,
+        state: "unknown",
+        reason: "its version records no digest; davit deploy --pull records one",
+      };
     return { ...view, latestDigest: result.digest, state: result.digest === imageDigest ? "current" : "outdated" };
   });
   return await Promise.all(views);
@@ -94,7 +106,7 @@ async function resolveTag(backend: Backend, { image, refresh }: DigestLookup): P
   if (nodes.length === 0)
     return { reason: "no node can ask its registry: the nodes are down, or their agents need davit upgrade" };
   const localDigests = new Set(nodes.filter(({ isPresent }) => isPresent).map(({ digest }) => digest));
-  if (!refresh && localDigests.has(undefined)) return { reason: "it was built or loaded on a node" };
+  if (!refresh && localDigests.has(undefined)) return { reason: LOCAL_IMAGE_REASON };
   // As in Docker, an image that is present is not updated. The registry must still have it, for the other nodes.
   const reference = !refresh && localDigests.size === 1 ? `${image}@${[...localDigests].join("")}` : image;
   return await askRegistry(

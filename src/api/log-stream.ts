@@ -2,8 +2,8 @@
 // reported as a `note` event and does not end the stream.
 
 import { isPresent, taskName } from "../core/facts/tasks.ts";
-import { reasonOf } from "../core/model/errors.ts";
-import type { Task } from "../core/model/records.ts";
+import { DavitError, reasonOf } from "../core/model/errors.ts";
+import type { Task, TaskStatus } from "../core/model/records.ts";
 import type { World } from "../core/model/world.ts";
 import type { TaskLogLine } from "./backend.ts";
 import type { Actor } from "./context.ts";
@@ -45,6 +45,8 @@ class LogReader {
   readonly #attempts = new Map<string, number>();
   /** The timestamp of each task's last line. After a new attempt, reading resumes from there. */
   readonly #lastLineAt = new Map<string, string>();
+  /** The tasks that had started before this stream. */
+  readonly #earlierTaskIds = new Set<string>();
   readonly #activeTaskIds = new Set<string>();
 
   constructor(
@@ -62,7 +64,14 @@ class LogReader {
   }
 
   async run(): Promise<void> {
-    const initialTasks = selectTasks(this.#deps.backend.world(), this.#isSelected);
+    const world = this.#deps.backend.world();
+    const initialTasks = selectTasks(world, this.#isSelected);
+    for (const task of [...world.state.task.values()].filter(this.#isSelected)) {
+      const status = world.state.taskStatus.get(task.id);
+      if (!hasOutput(status)) continue;
+      this.#attempts.set(task.id, status.attempt);
+      this.#earlierTaskIds.add(task.id);
+    }
     if (initialTasks.length === 0) this.#sink.send("note", { message: "no task has run yet" });
     const omittedCount = initialTasks.length - MAX_PARALLEL_LOGS;
     if (omittedCount > 0)
@@ -84,7 +93,7 @@ class LogReader {
       if (!this.#isSelected(task) || this.#activeTaskIds.has(task.id) || this.#activeTaskIds.size >= MAX_PARALLEL_LOGS)
         continue;
       const status = state.taskStatus.get(task.id);
-      if (status?.state !== "running" || status.attempt <= (this.#attempts.get(task.id) ?? 0)) continue;
+      if (!hasOutput(status) || status.attempt <= (this.#attempts.get(task.id) ?? 0)) continue;
       void this.#read(task);
     }
   }
@@ -100,8 +109,10 @@ class LogReader {
       this.#lastLineAt.set(task.id, line.at);
       this.#sink.send("log", { task: name, node: node?.name ?? "", stream: line.stream, at: line.at, text: line.text });
     };
-    const { follow = false, tail, since } = this.#query;
+    const { follow = false, since } = this.#query;
     const resumeAt = this.#lastLineAt.get(task.id);
+    // `tail` shortens only what was written before this stream.
+    const tail = follow && !this.#earlierTaskIds.has(task.id) ? undefined : this.#query.tail;
     const options =
       resumeAt === undefined
         ? { follow, ...(tail === undefined ? {} : { tail }), ...(since === undefined ? {} : { since }) }
@@ -111,14 +122,22 @@ class LogReader {
       if (node !== undefined) release = this.#deps.nodeStreamLimits.acquire(this.#actor, node);
       await backend.taskLogs(task.id, options, onLine, this.#sink.signal);
     } catch (error) {
+      const hasStarted = backend.world().state.taskStatus.get(task.id)?.startedAtMs !== undefined;
+      const isMissing = error instanceof DavitError && error.code === "not_found";
+      const reason = isMissing && !hasStarted ? "it has not started" : reasonOf(error);
       this.#sink.send("note", {
-        message: `${name} on ${node?.name ?? "a node that is gone"}: no log: ${reasonOf(error)}`,
+        message: `${name} on ${node?.name ?? "a node that is gone"}: no log: ${reason}`,
       });
     } finally {
       release();
       this.#activeTaskIds.delete(task.id);
     }
   }
+}
+
+/** A container that crashes at once may never be reported as running. */
+function hasOutput(status: TaskStatus | undefined): status is TaskStatus {
+  return status !== undefined && ["running", "failed", "complete"].includes(status.state);
 }
 
 /**

@@ -2,7 +2,8 @@
 // until a node has prepared the container, attaches to it, and removes the service when the connection closes.
 
 import { Duplex } from "node:stream";
-import { createOneOff, nodesWithoutOneOffs, type OneOffOptions, removeOneOffs } from "../core/commands/one-off.ts";
+import type { Command } from "../core/commands/command.ts";
+import { nodesWithoutOneOffs, removeOneOffs } from "../core/commands/one-off.ts";
 import { isOnLostNode } from "../core/facts/tasks.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { runKey } from "../core/model/job.ts";
@@ -22,12 +23,12 @@ type TerminalSize = { readonly cols: number; readonly rows: number };
 export async function openOneOff(
   deps: ApiDependencies,
   actor: Actor,
-  source: Service,
-  options: OneOffOptions,
+  serviceName: string,
+  create: Command<Service>,
   size: TerminalSize,
 ): Promise<Duplex> {
   const { backend } = deps;
-  const { id } = (await mutate(deps, actor, "service.run", createOneOff(source.id, options), source.name)).result;
+  const { id } = (await mutate(deps, actor, "service.run", create, serviceName)).result;
   const abort = new AbortController();
   const stream = new DeferredStream();
   stream.once("close", () => {

@@ -178,8 +178,9 @@ function serviceOutcome(
     return { state: "converging", done: false, ok: true, message: remainingMovesMessage(service.moves?.length ?? 0) };
   const blockedOutcome = dependencyOutcome(world, summary, tasks);
   if (blockedOutcome !== undefined) return blockedOutcome;
-  const restartLoop = restartLoopOutcome(world, summary);
-  if (restartLoop !== undefined) return restartLoop;
+  const deadEnd =
+    restartLoopOutcome(world, summary) ?? (isCurrentRollout ? finalFailureOutcome(world, summary, rollout) : undefined);
+  if (deadEnd !== undefined) return deadEnd;
   const placementFailure = placementFailureMessage(world, summary);
   if (placementFailure !== undefined) {
     // A silent (unresponsive) node is not lost yet, and may still run the task.
@@ -262,6 +263,13 @@ function convergedOutcome(
     const message = `${taskName(ended, state)} has ended; to start it again, run davit service restart ${service.name}`;
     return { state: "converged", done: true, ok: true, message };
   }
+  if (desired > 0 && live.every((task) => isCompleted(state, task)))
+    return {
+      state: "converged",
+      done: true,
+      ok: true,
+      message: `completed; davit start ${service.name} runs it again`,
+    };
   return {
     state: "converged",
     done: true,
@@ -303,6 +311,26 @@ function restartLoopOutcome(world: World, { service, version, live }: ServiceSum
     done: true,
     ok: false,
     message: `${taskName(task, state)}: ${CLEAN_EXIT_RESTART_HINT}`,
+  };
+}
+
+/** Returns a failure if a task of a first deployment has failed, and its restart policy allows no second attempt. */
+function finalFailureOutcome(
+  { state }: World,
+  { version, live }: ServiceSummary,
+  rollout: Rollout,
+): Outcome | undefined {
+  if (rollout.fromVersion !== undefined || version.spec.template.restart.condition !== "none") return undefined;
+  const task = live.find(({ id }) => {
+    const status = state.taskStatus.get(id);
+    return status?.exhausted === true && status.state !== "complete";
+  });
+  if (task === undefined) return undefined;
+  return {
+    state: "converging",
+    done: true,
+    ok: false,
+    message: `${taskName(task, state)} failed and is not restarted`,
   };
 }
 

@@ -12,7 +12,15 @@ import {
 import { startService, stopService } from "../core/commands/stop-start.ts";
 import { currentVersion, specOf, versionsOf } from "../core/commands/versions.ts";
 import { runsBothVersions, phaseOf } from "../core/facts/rollouts.ts";
-import { isCurrent, isHealthy, isOnLostNode, isOnSilentNode, isPresent, taskName } from "../core/facts/tasks.ts";
+import {
+  isCompleted,
+  isCurrent,
+  isHealthy,
+  isOnLostNode,
+  isOnSilentNode,
+  isPresent,
+  taskName,
+} from "../core/facts/tasks.ts";
 import type {
   EndpointsView,
   ServiceDetailView,
@@ -20,6 +28,7 @@ import type {
   ServiceView,
   UpdateStatusView,
 } from "../contract/services.ts";
+import { publishedPortsOf } from "../core/model/published-port.ts";
 import type { Service, ServiceVersion, Task } from "../core/model/records.ts";
 import { desiredReplicas } from "../core/model/scale.ts";
 import { isJobMode, type ServiceSpec } from "../core/model/service-spec.ts";
@@ -261,6 +270,8 @@ export function serviceView(
   const problem =
     serviceProblem(world, nowMs, service, live) ??
     (isEmpty ? firstTaskProblem(world, nowMs, service, usage) : exitProblem(world, nowMs, service, live));
+  const publishedPorts = publishedPortsOf(version.spec.template.ports, service.ports ?? []);
+  const completed = isJobMode(service.mode) ? 0 : serving.filter((task) => isCompleted(state, task)).length;
   return {
     id: service.id,
     index: service.index,
@@ -276,6 +287,8 @@ export function serviceView(
     healthy: healthy.length,
     ...optionalField("address", service.address),
     ports: version.spec.template.ports,
+    ...(publishedPorts.length === 0 ? {} : { publishedPorts }),
+    ...(completed === 0 ? {} : { completed }),
     ...optionalField("updateStatus", updateStatus),
     ...optionalField("rolloutState", rollout?.state),
     ...(service.idleReplicas === undefined ? {} : { asleep: true as const }),

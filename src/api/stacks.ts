@@ -54,7 +54,9 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       rollBack(deps, actor, params.name, { ifMatch, dryRun: query.dryRun === true }),
     "DELETE /v1/stacks/{name}": async ({ params: { name }, query, actor, ifMatch }) => {
       requireStackAccess(deps, actor, "stack.remove", name);
-      const command = ifStackUnchanged(name, ifMatch, removeStack({ name, volumes: query.volumes ?? false }));
+      const input = { name, volumes: query.volumes ?? false, keptVolumes: query.keepVolumes?.split(",") ?? [] };
+      const command = ifStackUnchanged(name, ifMatch, removeStack(input));
+      if (query.dryRun === true) return { ...backend.dryRun(command), revision: backend.revision(), dryRun: true };
       const { result, revision } = await mutate(deps, actor, "stack.remove", command, name);
       return { ...result, revision, dryRun: false };
     },
@@ -142,18 +144,23 @@ const ROLLOUT_IN_PROGRESS_STATES: ReadonlySet<RolloutState | undefined> = new Se
 /** Aggregates the views of a stack's services. */
 function stackView(name: string, services: readonly ServiceView[], expiresAtMs: number | undefined): StackView {
   const isConverged = (service: ServiceView): boolean =>
-    service.healthy === service.desired && !ROLLOUT_IN_PROGRESS_STATES.has(service.rolloutState);
+    service.healthy + (service.problem === undefined ? (service.completed ?? 0) : 0) === service.desired &&
+    !ROLLOUT_IN_PROGRESS_STATES.has(service.rolloutState);
   /** A paused update counts as waiting, because it needs a user's action. */
   const isWaiting = ({ waiting, rolloutState }: ServiceView): boolean =>
     waiting.length > 0 || rolloutState === "paused";
   const sum = (getCount: (service: ServiceView) => number): number =>
     services.reduce((total, service) => total + getCount(service), 0);
   const state = services.some(isWaiting) ? "waiting" : services.every(isConverged) ? "healthy" : "converging";
+  const completed = sum((service) => service.completed ?? 0);
+  const stopped = services.filter((service) => service.stopped === true).length;
   return {
     name,
     services: services.length,
     desired: sum((service) => service.desired),
     healthy: sum((service) => service.healthy),
+    ...(completed === 0 ? {} : { completed }),
+    ...(stopped === 0 ? {} : { stopped }),
     state,
     ...expiryField(expiresAtMs),
   };

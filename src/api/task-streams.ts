@@ -2,6 +2,7 @@
 // the stack, and is written to the audit log.
 
 import type * as contract from "../contract/task-streams.ts";
+import { createOneOff, createOneOffFrom } from "../core/commands/one-off.ts";
 import { resolveService, resolveTask } from "../core/commands/resolve.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { HostStreamExit } from "../core/protocol/agent-api.ts";
@@ -10,7 +11,9 @@ import { type Handlers, requireStackAccess, writeAuditEntry } from "./bind.ts";
 import type { Actor, ApiContext } from "./context.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { bridgeExec, parseArgv, parseEnv, requireWebSocket } from "./exec-bridge.ts";
+import { OneOffTemplates } from "./one-off-templates.ts";
 import { openOneOff } from "./one-off.ts";
+import { sealSecrets } from "./secrets.ts";
 import { taskView } from "./tasks.ts";
 import { optionalField } from "./view-helpers.ts";
 
@@ -26,23 +29,7 @@ export function taskStreamHandlers(deps: ApiDependencies): Handlers<typeof contr
   };
 
   return {
-    "GET /v1/services/{ref}/run": async ({ params, query, actor, c }) => {
-      const service = resolveService(backend.world().state, params.ref);
-      requireStackAccess(deps, actor, "service.run", service.stack);
-      requireWebSocket(c);
-      const { argv, entrypoint, cols = 0, rows = 0 } = query;
-      const options = {
-        ...optionalField("command", argv === undefined ? undefined : parseArgv(argv)),
-        ...optionalField("entrypoint", entrypoint === undefined ? undefined : parseArgv(entrypoint)),
-        ...optionalField("user", query.user),
-        ...optionalField("workingDir", query.workdir),
-        env: parseEnv(query.env ?? "{}"),
-        tty: query.tty ?? false,
-      };
-      return await bridgeExec({ deps, actor, c, node: undefined }, () =>
-        openOneOff(deps, actor, service, options, { cols, rows }),
-      );
-    },
+    ...oneOffHandlers(deps),
     "GET /v1/tasks/{ref}/files": async ({ params, query: { path, direction }, actor, c }) => {
       const { id, view, node } = authorizeTask(actor, c, "task.copy", params.ref);
       const { containerId } = view;
@@ -64,6 +51,42 @@ export function taskStreamHandlers(deps: ApiDependencies): Handlers<typeof contr
       return await bridgeExec({ deps, actor, c, node }, () => backend.openTaskStream(id, { kind: "connect", port }));
     },
   };
+}
+
+function oneOffHandlers(deps: ApiDependencies) {
+  const { backend } = deps;
+  const templates = new OneOffTemplates(deps.options.clock);
+  return {
+    "POST /v1/stacks/{name}/run-templates": ({ params: { name }, body, actor }) => {
+      if (body.name !== name)
+        throw new DavitError("invalid_input", `cannot run in ${name}: the specification names stack '${body.name}'`);
+      requireStackAccess(deps, actor, "service.run", name);
+      const { secrets = [], source: _source, ...stack } = body;
+      const template = { stack, secrets: sealSecrets(backend, `run a container of ${name}`, secrets) };
+      backend.dryRun(createOneOffFrom(template, { env: {}, tty: false }));
+      return { id: templates.add(template) };
+    },
+    "GET /v1/services/{ref}/run": async ({ params: { ref }, query, actor, c }) => {
+      const template = query.template === undefined ? undefined : templates.take(query.template, ref);
+      const { name, stack } =
+        template === undefined ? resolveService(backend.world().state, ref) : { name: ref, stack: template.stack.name };
+      requireStackAccess(deps, actor, "service.run", stack);
+      requireWebSocket(c);
+      const { argv, entrypoint, cols = 0, rows = 0 } = query;
+      const options = {
+        ...optionalField("command", argv === undefined ? undefined : parseArgv(argv)),
+        ...optionalField("entrypoint", entrypoint === undefined ? undefined : parseArgv(entrypoint)),
+        ...optionalField("user", query.user),
+        ...optionalField("workingDir", query.workdir),
+        env: parseEnv(query.env ?? "{}"),
+        tty: query.tty ?? false,
+      };
+      const create = template === undefined ? createOneOff(name, options) : createOneOffFrom(template, options);
+      return await bridgeExec({ deps, actor, c, node: undefined }, () =>
+        openOneOff(deps, actor, name, create, { cols, rows }),
+      );
+    },
+  } satisfies Partial<Handlers<typeof contract>>;
 }
 
 /** Turns the exit frame of a failed `docker cp` into an error frame. Its `said` field is the error output. */

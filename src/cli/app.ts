@@ -25,7 +25,7 @@ import { REGISTRY_COMMANDS } from "./registry.ts";
 import { renderError, renderErrorAsJson } from "./render/error.ts";
 import { ROLLOUT_COMMANDS } from "./rollout.ts";
 import { SECRET_COMMANDS } from "./secret.ts";
-import { SERVICE_COMMANDS } from "./service/commands.ts";
+import { SERVICE_COMMANDS, serviceScale } from "./service/commands.ts";
 import { deploy, STACK_COMMANDS } from "./stack/commands.ts";
 import { status } from "./status.ts";
 import { backup } from "./system/backup.ts";
@@ -50,6 +50,16 @@ export type AppOptions = {
   /** The command line arguments, for error messages that quote them. */
   readonly args?: readonly string[];
 };
+
+const ROOT_DESCRIPTION = [
+  "davit runs containers on a few Linux hosts. One coordinator manages them over SSH.",
+  "",
+  "To start: davit up; davit node add root@HOST; davit deploy -f compose.yaml",
+  "",
+  "davit COMMAND --help shows the arguments and flags of a command. davit --version shows the version.",
+  "",
+  "To use a coordinator on another machine, set --host or DAVIT_HOST: ssh://user@host, https://host with a token in DAVIT_TOKEN, or the path of its socket. davit context add saves such an address under a name.",
+].join("\n");
 
 export function buildCli({ withStack, asJson, args = [] }: AppOptions): Application<CliContext> {
   const render = (error: unknown): string => (asJson ? renderErrorAsJson(error) : renderError(error, withStack));
@@ -96,6 +106,7 @@ function rootRoutes() {
       restart,
       stop,
       start,
+      scale: serviceScale,
       down,
       top,
       dashboard,
@@ -125,15 +136,7 @@ function rootRoutes() {
     },
     docs: {
       brief: "run containers on a few Linux hosts",
-      fullDescription: [
-        "davit runs containers on a few Linux hosts. One coordinator manages them over SSH.",
-        "",
-        "To start: davit up; davit node add root@HOST; davit deploy -f compose.yaml",
-        "",
-        "davit COMMAND --help shows the arguments and flags of a command. davit --version shows the version.",
-        "",
-        "To use a coordinator on another machine, set --host or DAVIT_HOST: ssh://user@host, https://host with a token in DAVIT_TOKEN, or the path of its socket. davit context add saves such an address under a name.",
-      ].join("\n"),
+      fullDescription: ROOT_DESCRIPTION,
     },
   });
 }

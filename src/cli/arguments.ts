@@ -19,11 +19,20 @@ const EXEC_FLAGS_WITH_VALUE = new Set(
 
 /** Throws `invalid_input` if --host or --context has no value, or for a flag that only Docker Compose has. */
 export function prepareArguments(argv: readonly string[]): PreparedArguments {
-  const { flags, rest } = extractClusterFlags(insertExecSeparator(argv));
+  const { flags, rest } = extractClusterFlags(insertExecSeparator(withoutComposePrefix(argv)));
   const args = moveGlobalFlags(rest);
   const davitArgs = argsBeforeSeparator(args);
   rejectUnsupportedFlags(davitArgs);
   return { ...flags, wantsJson: davitArgs.includes("--json"), args: rewriteHelp(args) };
+}
+
+/** `davit compose ps` is `davit ps`, and `davit compose up` is `davit deploy`. */
+function withoutComposePrefix(argv: readonly string[]): readonly string[] {
+  const index = skipFlags(argv, 0);
+  if (argv[index] !== "compose") return argv;
+  const rest = argv.toSpliced(index, 1);
+  const commandIndex = skipFlags(rest, index);
+  return rest[commandIndex] === "up" ? rest.with(commandIndex, "deploy") : rest;
 }
 
 /** `davit` alone shows the help, and `davit help node` is the same as `davit node --help`. */

@@ -23,19 +23,22 @@ const USE_JSON = "use --json";
 /** For each command: Docker Compose's flags that it does not have, separated by spaces, and what to do instead. */
 const UNSUPPORTED_FLAGS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   deploy: {
-    "--force-recreate --always-recreate-deps": "run davit deploy, then davit restart",
-    "--scale": "set deploy.replicas in the Compose file, or run davit service scale",
+    "--always-recreate-deps": "use --force-recreate",
+    "--scale": "set deploy.replicas in the Compose file, or run davit scale",
     "-t": GRACE_PERIOD,
     "--wait-timeout": "use --timeout, such as --timeout 60s",
     "--no-build": "leave it out: davit builds only with --build",
     "--no-recreate --no-start": "name the services to deploy: davit deploy SERVICE",
     "--attach --attach-dependencies --no-attach --abort-on-container-exit --exit-code-from":
       "services run in the background: use davit logs -f, or davit run for a command and its exit code",
+    "--build-arg": "set build.args in the Compose file; it can use variables of your shell",
+    "--no-cache": "set build.no_cache in the Compose file",
+    "--quiet-pull --quiet-build --progress": "leave it out: progress goes to standard error",
     "-V --renew-anon-volumes": "davit volume rm removes a volume",
     "-w --watch": "run davit deploy --build after a change",
   },
   ps: { "-q --quiet --format --filter --status --no-trunc": USE_JSON, "--services": "use davit service ls" },
-  logs: { "--index": "name the task: davit service logs STACK_SERVICE.2" },
+  logs: { "--index": "name the task: davit service logs web.2", "--until": "use --since, and -t to see the times" },
   exec: { "-d --detach": "start the command with sh -c 'COMMAND &'", "--privileged": SET_IN_FILE },
   run: {
     "-d --detach":
@@ -43,11 +46,11 @@ const UNSUPPORTED_FLAGS: Readonly<Record<string, Readonly<Record<string, string>
     "-p --publish -P --service-ports --use-aliases": `${USE_PORT_FORWARD}. To name the stack, use --project-name`,
     "-v --volume -l --label --cap-add --cap-drop": SET_IN_FILE,
     "--name": "davit names the container. To name the stack, use --project-name",
-    "--build --pull": "it runs the deployed image: run davit deploy --build SERVICE first",
+    "--pull": "run davit deploy --pull SERVICE first",
     "--env-from-file": "use -e, or set env_file in the Compose file",
   },
   cp: {
-    "-a --archive": "copied files belong to root; change that with davit exec SERVICE chown",
+    "-a --archive": "leave it out: copied files belong to you on this machine, and to root in a container",
     "-L --follow-link": "name the target of the link",
     "--all": "leave it out: files are copied into all running tasks",
   },
@@ -56,6 +59,13 @@ const UNSUPPORTED_FLAGS: Readonly<Record<string, Readonly<Record<string, string>
   start: { "--wait": "leave it out: davit waits unless you use --detach" },
   down: { "-t": GRACE_PERIOD, "--rmi": "nodes remove unused images by themselves" },
 };
+
+/** Docker Compose's commands that have another name in davit. */
+const RENAMED_COMMANDS: ReadonlyMap<string, readonly string[]> = new Map([
+  ["config", ["stack", "config"]],
+  ["ls", ["stack", "ls"]],
+  ["stats", ["top"]],
+]);
 
 /** Turns `-p shop logs` into `logs --project-name shop`. Other command lines are returned unchanged. */
 export function moveGlobalFlags(args: readonly string[]): readonly string[] {
@@ -68,15 +78,36 @@ export function moveGlobalFlags(args: readonly string[]): readonly string[] {
     moved.push([flag, inlineValue ?? args[index + 1] ?? ""]);
     index += inlineValue === undefined ? 2 : 1;
   }
+  const renamed = RENAMED_COMMANDS.get(args[index] ?? "");
+  if (renamed !== undefined) return moveGlobalFlags(args.toSpliced(index, 1, ...renamed));
   const words = args.slice(index, index + (args[index] === "stack" ? 2 : 1));
   const command = words.join(" ");
   const rest = args.slice(index + words.length);
   if (command === "up" && moved.length > 0) return ["up"];
   if (FILE_COMMANDS.includes(command))
-    return [...words, ...[...moved.flat(), ...rest].map((arg) => arg.replace(/^--project-name(?==|$)/, "--name"))];
+    return [
+      ...words,
+      ...[...moved.flat(), ...withoutPullValue(rest)].map((arg) => arg.replace(/^--project-name(?==|$)/, "--name")),
+    ];
   if (!PROJECT_COMMANDS.includes(command) && command !== "stack rollback") return args;
-  // These commands act on the deployed services, whichever profile they came from.
-  return [...words, ...moved.filter(([flag]) => flag !== "--profile").flat(), ...separateValues(rest)];
+  // Except for run, these commands act on the deployed services, whichever profile they came from.
+  const kept = moved.filter(([flag]) => flag !== "--profile" || command === "run");
+  return [...words, ...kept.flat(), ...separateValues(rest)];
+}
+
+/** Turns `--pull always` into `--pull`, and drops `--pull missing`, which is what davit does anyway. */
+function withoutPullValue(args: readonly string[]): readonly string[] {
+  const index = args.findIndex((arg) => splitFlag(arg)[0] === "--pull");
+  if (index === -1) return args;
+  const [, inlineValue] = splitFlag(args[index] ?? "");
+  const value = inlineValue ?? args[index + 1];
+  const count = inlineValue === undefined ? 2 : 1;
+  if (value === "never")
+    throw new DavitError("invalid_input", "davit deploy does not support --pull never", {
+      hint: "set pull_policy: never in the Compose file",
+    });
+  if (value === "always") return args.toSpliced(index, count, "--pull");
+  return value === "missing" ? args.toSpliced(index, count) : args;
 }
 
 /** Turns `-n100` and `-uroot` into two arguments each, except after `--`. */

@@ -66,6 +66,8 @@ export type ComposeFlags = {
   readonly profile?: readonly string[];
   readonly projectDirectory?: string;
 };
+/** `targets` are the services that the command names. Their profiles are active. */
+type LoadOptions = ComposeFlags & { readonly targets?: readonly string[] };
 
 const DEFAULT_FILE_NAMES = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
 const OVERRIDE_FILE_NAMES = [
@@ -94,7 +96,7 @@ type FindVolumes = () => Promise<HasVolume>;
  */
 export async function readCompose(
   context: CliContext,
-  flags: ComposeFlags,
+  flags: LoadOptions,
   findVolumes?: FindVolumes,
 ): Promise<ComposeResult> {
   const [loadResult, { renderWarnings }] = await Promise.all([
@@ -119,7 +121,7 @@ export async function readCompose(
 /** Loads the files and returns the result with its problems. Throws only if a file does not exist or cannot be read. */
 export async function loadCompose(
   context: CliContext,
-  flags: ComposeFlags,
+  flags: LoadOptions,
   findVolumes?: FindVolumes,
 ): Promise<LoadResult & { readonly directory: string }> {
   if (flags.name !== undefined && flags.name !== "" && !isStackName(flags.name))
@@ -162,10 +164,35 @@ export async function findStackName(context: CliContext, flags: ComposeFlags): P
   });
 }
 
+export async function hasComposeFile(context: CliContext, flags: ComposeFlags): Promise<boolean> {
+  return (await readInput(context, flags)) !== undefined;
+}
+
+/** If this folder's Compose file has the service, applies the file's context and returns the stack's name. */
+export async function findStackWithService(context: CliContext, serviceKey: string): Promise<string | undefined> {
+  const source = await readInput(context, {});
+  if (source === undefined) return undefined;
+  const { loadStackName } = await import("../compose/load.ts");
+  const { name, serviceKeys, contextName, problems } = loadStackName(source.input);
+  if (problems.length > 0 || !serviceKeys.includes(serviceKey)) return undefined;
+  if (contextName !== undefined) context.cluster.requireContext(contextName);
+  return name;
+}
+
+/** Asks the coordinator which folders already have volumes. */
+export function createVolumeFinder(context: CliContext): FindVolumes {
+  return async () => {
+    const client = await context.client();
+    const volumes = await client("GET /v1/volumes");
+    return (name, folder, declaredName) =>
+      volumes.some((volume) => volume.stack === name && (volume.folder === folder || volume.name === declaredName));
+  };
+}
+
 /** Reads the Compose files and the variables. Returns undefined if there is no Compose file. */
 async function readInput(
   context: CliContext,
-  flags: ComposeFlags,
+  flags: LoadOptions,
 ): Promise<{ readonly input: LoadInput; readonly warnings: readonly Problem[] } | undefined> {
   const shellVariables = readShellVariables(context);
   const initialEnv = withEnvFiles(context, shellVariables, flags.envFile, flags.projectDirectory ?? ".");
@@ -189,6 +216,7 @@ async function readInput(
     directory,
     variables,
     profiles,
+    targets: flags.targets ?? [],
     read: readDiskFile,
     hash: hashBytes,
     nextRunTime: await context.calendar(),

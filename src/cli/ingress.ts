@@ -4,7 +4,8 @@
 import { buildCommand } from "@stricli/core";
 import type { TrafficStats } from "../core/model/traffic-stats.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
-import { oneRef, serviceNames } from "./refs.ts";
+import { oneService } from "./project/short-names.ts";
+import { serviceNames } from "./refs.ts";
 import { truncate, renderTable } from "./render/table.ts";
 import { formatBytes } from "./render/units.ts";
 import { LOG_ALIASES, LOG_FLAGS, type LogFlags, printLogs } from "./service/logs.ts";
@@ -139,7 +140,7 @@ The nodes keep the lines in their systemd journals (unit davit-ingress).`,
   },
   parameters: {
     aliases: LOG_ALIASES,
-    positional: oneRef("SERVICE", "name, ID or start of the ID", serviceNames),
+    positional: oneService("SERVICE", "name, ID or start of the ID"),
     flags: LOG_FLAGS,
   },
   async func(flags, ref) {

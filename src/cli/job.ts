@@ -8,7 +8,8 @@ import { MAX_MISSED_COUNT } from "../core/model/job.ts";
 import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
 import { parseDuration } from "./durations.ts";
 import { waitForChange } from "./poll.ts";
-import { jobNames, oneRef } from "./refs.ts";
+import { oneService } from "./project/short-names.ts";
+import { jobNames } from "./refs.ts";
 import { truncate, renderTable } from "./render/table.ts";
 import { formatAge, formatDuration } from "./render/units.ts";
 import { LOG_ALIASES, LOG_FLAGS, type LogFlags, printLogs } from "./service/logs.ts";
@@ -97,7 +98,7 @@ type RunFlags = { readonly detach: boolean; readonly timeout: number };
 const jobRun = buildCommand<RunFlags, [string], CliContext>({
   docs: { brief: "run a job now, and wait until it has ended" },
   parameters: {
-    positional: oneRef("JOB", "name, ID or start of the ID", jobNames),
+    positional: oneService("JOB", "name, ID or start of the ID", jobNames),
     flags: {
       detach: WAIT_FLAGS.detach,
       timeout: { kind: "parsed", parse: parseDuration, brief: "how long to wait", default: "1h", placeholder: "TIME" },
@@ -114,7 +115,7 @@ const jobRun = buildCommand<RunFlags, [string], CliContext>({
 /** davit job history JOB */
 const jobHistory = buildCommand<{ readonly json: boolean }, [string], CliContext>({
   docs: { brief: "list the runs of a job, newest first" },
-  parameters: { positional: oneRef("JOB", "name, ID or start of the ID", jobNames), flags: { json: JSON_FLAG } },
+  parameters: { positional: oneService("JOB", "name, ID or start of the ID", jobNames), flags: { json: JSON_FLAG } },
   async func({ json }, ref) {
     const client = await this.client();
     const job = await client("GET /v1/jobs/{ref}", { ref });
@@ -159,7 +160,7 @@ const jobLogs = buildCommand<JobLogFlags, [string], CliContext>({
   docs: { brief: "show the output of a job's latest run, or of an earlier one" },
   parameters: {
     aliases: LOG_ALIASES,
-    positional: oneRef("JOB", "name, ID or start of the ID", jobNames),
+    positional: oneService("JOB", "name, ID or start of the ID", jobNames),
     flags: {
       ...LOG_FLAGS,
       run: {
@@ -182,7 +183,7 @@ function parseRunNumber(text: string): number {
   return Number(text);
 }
 
-const positional = oneRef("JOB", "name, ID or start of the ID", jobNames);
+const positional = oneService("JOB", "name, ID or start of the ID", jobNames);
 
 /** davit job cancel JOB [--run N] */
 const jobCancel = buildCommand<Omit<WaitFlags, "waitMonitor"> & { readonly run?: number }, [string], CliContext>({

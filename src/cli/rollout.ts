@@ -4,7 +4,7 @@ import { buildCommand } from "@stricli/core";
 import type { RolloutView, VersionHistoryView } from "../contract/rollouts.ts";
 import { joinDifferences } from "../core/commands/stacks/describe-change.ts";
 import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
-import { oneRef, serviceNames } from "./refs.ts";
+import { oneService } from "./project/short-names.ts";
 import { truncate, renderTable } from "./render/table.ts";
 import { formatAge, shortImage } from "./render/units.ts";
 import { printEmptyList, STACK_FLAG } from "./stack-filter.ts";
@@ -62,7 +62,7 @@ function formatTimeUntil(timestamp: string, nowMs: number): string {
   return formatAge(new Date(nowMs).toISOString(), Date.parse(timestamp));
 }
 
-const positional = oneRef("SERVICE", "name, ID or start of the ID", serviceNames);
+const positional = oneService("SERVICE", "name, ID or start of the ID");
 
 /** davit rollout pause, resume, abort and promote SERVICE */
 const rolloutPause = buildCommand<Readonly<Record<never, never>>, [string], CliContext>({
@@ -120,7 +120,7 @@ const rolloutHistory = buildCommand<{ readonly json: boolean }, [string], CliCon
       "list the versions of a service: who deployed them, what changed, and how the rollout ended; * marks those that run",
   },
   parameters: {
-    positional: oneRef("SERVICE", "name, ID or start of the ID", serviceNames),
+    positional: oneService("SERVICE", "name, ID or start of the ID"),
     flags: { json: JSON_FLAG },
   },
   async func({ json }, ref) {
@@ -148,7 +148,7 @@ export function renderHistory(versions: readonly VersionHistoryView[], nowMs: nu
     truncate(version.outcome?.message ?? "", 100),
   ]);
   return renderTable(
-    ["VERSION", "CREATED", "BY", ...(hasCommits ? ["COMMIT"] : []), "", "RESULT", "CHANGES", "MESSAGE"],
+    ["VERSION", "CREATED", "BY", ...(hasCommits ? ["COMMIT"] : []), "STABLE", "RESULT", "CHANGES", "MESSAGE"],
     rows,
   );
 }

@@ -31,6 +31,8 @@ export type WaitOptions = {
   readonly waitMonitor: boolean;
   /** Stops waiting for a service whose task keeps failing in the same way. */
   readonly failFast: boolean;
+  /** The command that a failure suggests. By default it rolls back only the failed service. */
+  readonly rollbackCommand?: string | undefined;
 };
 
 const RECONNECT_INTERVAL_MS = 1_000;
@@ -84,13 +86,14 @@ export function acceptVersion({ id, name, version }: ServiceView): AwaitedServic
 export async function waitUnlessDetached(
   context: CliContext,
   services: readonly AwaitedService[],
-  flags: WaitFlags,
+  flags: WaitFlags & Pick<WaitOptions, "rollbackCommand">,
 ): Promise<void> {
   if (flags.detach) return;
   await waitForServices(context, services, {
     timeoutMs: flags.timeout ?? DEFAULT_TIMEOUT_MS,
     waitMonitor: flags.waitMonitor,
     failFast: flags.timeout === undefined,
+    rollbackCommand: flags.rollbackCommand,
   });
 }
 
@@ -257,7 +260,7 @@ function timeoutError({ timeoutMs }: WaitOptions, lastProgress: readonly Progres
 function reportOutcome(context: CliContext, progress: readonly ProgressView[], options: WaitOptions): void {
   const failedServices = progress.filter((service) => service.done && !service.ok);
   const [first] = failedServices;
-  if (first !== undefined) throw notConvergedError(first, failedServices);
+  if (first !== undefined) throw notConvergedError(first, failedServices, options);
   for (const { service, state, message } of progress) {
     if (state === "trial") printInfo(context, `${service}: ${message}. ${promotionHint(service)}`);
     if (state === "switched") printInfo(context, `${service}: ${message}. ${keptTasksHint(service)}`);
@@ -276,13 +279,21 @@ function keptTasksHint(service: string): string {
   return `To return to the old tasks, run davit rollout abort ${service}; to remove them now, davit rollout promote ${service}`;
 }
 
-function notConvergedError(first: ProgressView, failedServices: readonly ProgressView[]): DavitError {
+function notConvergedError(
+  first: ProgressView,
+  failedServices: readonly ProgressView[],
+  { rollbackCommand }: WaitOptions,
+): DavitError {
   const isUnschedulable = failedServices.some((service) => service.state === "unplaceable");
   const moreSuffix = failedServices.length > 1 ? `, and ${failedServices.length - 1} more` : "";
   const name = first.service;
   // A first deployment has no version to roll back to, and an automatic rollback has already happened.
   const isFirstVersion = first.tasks.length > 0 && first.tasks.every(({ specVersion }) => specVersion === 1);
-  const rollbackHint = first.state === "rolled_back" || isFirstVersion ? "" : `, or run davit service rollback ${name}`;
+  const failedTasks = first.tasks.filter(hasAttemptFailed);
+  const hasNoLogs = failedTasks.length > 0 && failedTasks.every(({ state }) => state === "rejected");
+  const canRollBack = first.state !== "rolled_back" && !isFirstVersion;
+  const rollback = rollbackCommand ?? (canRollBack ? `davit service rollback ${name}` : undefined);
+  const rollbackHint = rollback === undefined ? "" : `, or run ${rollback}`;
   return new DavitError(
     isUnschedulable ? "unplaceable" : "rollout_failed",
     `${name}: ${first.message === "" ? `it is ${first.state}` : first.message}${moreSuffix}`,
@@ -293,7 +304,7 @@ function notConvergedError(first: ProgressView, failedServices: readonly Progres
       ],
       hint: isUnschedulable
         ? UNSCHEDULABLE_HINT
-        : `see davit service logs ${name} and davit service ps --all ${name}. Correct the service and deploy again${rollbackHint}`,
+        : `see ${hasNoLogs ? "" : `davit service logs ${name} and `}davit service ps --all ${name}. Correct the service and deploy again${rollbackHint}`,
     },
   );
 }

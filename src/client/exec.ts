@@ -20,6 +20,8 @@ export type ExecQuery = {
 export type OneOffQuery = Omit<ExecQuery, "argv"> & {
   readonly argv?: readonly string[];
   readonly entrypoint?: readonly string[];
+  /** The ID of a run template, which is used instead of the deployed service. */
+  readonly template?: string;
 };
 
 /** A command running in a task's container. */

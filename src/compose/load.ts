@@ -40,6 +40,8 @@ export type LoadInput = {
   /** Overrides the stack name in the file. Without either, the directory name is used. */
   readonly name?: string;
   readonly profiles: readonly string[];
+  /** The services that a command names. As in Docker Compose, their profiles are active too. */
+  readonly targets?: readonly string[];
   readonly read: ReadFile;
   /** Returns the SHA-256 hash in lower-case hex. */
   readonly hash: (bytes: Uint8Array) => string;
@@ -112,12 +114,12 @@ export function loadStack(input: LoadInput): LoadResult {
 }
 
 /**
- * Reads only the stack's name and context, so that errors elsewhere in the files do not matter. They are valid if no
+ * Reads only the stack's name, context and service keys, so that errors elsewhere in the files do not matter. They are valid if no
  * problems are returned.
  */
 export function loadStackName(
   input: LoadInput,
-): { readonly name: string } & Pick<LoadResult, "contextName" | "problems"> {
+): { readonly name: string; readonly serviceKeys: readonly string[] } & Pick<LoadResult, "contextName" | "problems"> {
   const reader = new Reader(KNOWN_KEYS);
   const assembler = createAssembler(reader, input, emptyTrail());
   const name = readName(reader, input, assembler);
@@ -134,7 +136,10 @@ export function loadStackName(
     .findLast(Boolean);
   const contextName = contextNode && interpolatedName(contextNode, input.variables);
   if (contextNode !== undefined && !contextName) reportEmptyContext(reader, contextNode);
-  return { name, ...(contextName && { contextName }), problems: reader.problems };
+  const serviceKeys = input.files.flatMap((file) =>
+    namedEntries(mapAt(assembler.parseCached(file), "services")).map(([key]) => key),
+  );
+  return { name, serviceKeys, ...(contextName && { contextName }), problems: reader.problems };
 }
 
 function emptyTrail(): VariableTrail {
@@ -331,6 +336,10 @@ function readActiveServices(
     return [];
   }
   checkProfiles(reader, input, services);
+  const activeProfiles = [
+    ...input.profiles,
+    ...namedEntries(services).flatMap(([key, { node }]) => (input.targets?.includes(key) ? profilesOf(node) : [])),
+  ];
   return namedEntries(services).flatMap(([key, { keyAt, node }]) => {
     const path = `services.${key}`;
     if (!/^[a-zA-Z0-9][a-zA-Z0-9._-]*$/.test(key))
@@ -341,7 +350,7 @@ function readActiveServices(
     const profiles = reader.texts(get(map, "profiles"), `${path}.profiles`);
     const isActive =
       profiles.length === 0 ||
-      profiles.some((profile) => input.profiles.includes(profile)) ||
+      profiles.some((profile) => activeProfiles.includes(profile)) ||
       input.profiles.includes("*");
     return isActive ? [[key, map] as const] : [];
   });

@@ -115,6 +115,10 @@ const serviceFields = {
   /** The service's virtual IP. */
   address: optional(text),
   ports: z.array(portSchema),
+  /** The ports on which every node accepts connections for the service. Absent if there are none. */
+  publishedPorts: optional(z.array(hostPortSchema)),
+  /** The number of tasks that have ended successfully and are not restarted. Absent if there are none. */
+  completed: optional(integer),
   updateStatus: optional(updateStatusSchema),
   rolloutState: optional(z.enum(ROLLOUT_STATES)),
   /** Set if the service is scaled down because it was idle (scale to zero). */

@@ -14,6 +14,10 @@ const stackSchema = z
     services: integer,
     desired: integer,
     healthy: integer,
+    /** The number of tasks that have ended successfully. They count as desired, but not as healthy. */
+    completed: optional(integer),
+    /** The number of services that a user has stopped. */
+    stopped: optional(integer),
     state: z.enum(["healthy", "converging", "waiting"]),
     /** Set for a preview: when it is removed, with its own volumes. */
     expiresAt: optional(timestamp),
@@ -107,7 +111,15 @@ export const removeStack = endpoint("DELETE /v1/stacks/{name}", {
   summary: "Removes a stack with its services and networks",
   access: "deploy",
   ifMatch: true,
-  query: z.strictObject({ volumes: booleanParam("also remove its volumes, and delete their data on all nodes") }),
+  query: z.strictObject({
+    volumes: booleanParam("also remove its volumes, and delete their data on all nodes"),
+    keepVolumes: z
+      .string()
+      .max(65_536)
+      .optional()
+      .openapi({ description: "names of volumes that stay, separated by commas" }),
+    dryRun: booleanParam("only show the plan"),
+  }),
   answer: deploySchema,
   params,
 });

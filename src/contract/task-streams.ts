@@ -3,8 +3,18 @@
 
 import { z } from "@hono/zod-openapi";
 import { booleanParam, endpoint, integerParam } from "./endpoint.ts";
+import { stackSpecSchema } from "./service-spec.ts";
 
 const jsonParam = (description: string) => z.exactOptional(z.string().max(65_536).openapi({ description }));
+
+export const addOneOffTemplate = endpoint("POST /v1/stacks/{name}/run-templates", {
+  summary:
+    "Takes a stack with one service, and returns an ID with which the run endpoint starts one container of it within a minute. Nothing is deployed",
+  access: "deploy",
+  params: z.object({ name: z.string().min(1).max(255) }),
+  body: stackSpecSchema,
+  answer: z.object({ id: z.string() }).openapi("RunTemplate"),
+});
 
 export const runOneOff = endpoint("GET /v1/services/{ref}/run", {
   summary:
@@ -12,6 +22,12 @@ export const runOneOff = endpoint("GET /v1/services/{ref}/run", {
   access: "deploy",
   query: z.strictObject({
     argv: jsonParam("the command, as a JSON list of strings (default: the service's)"),
+    template: z.exactOptional(
+      z
+        .string()
+        .max(64)
+        .openapi({ description: "ID of a run template, which is used instead of the deployed service" }),
+    ),
     entrypoint: jsonParam("JSON list of strings"),
     env: jsonParam("more environment variables, as a JSON object"),
     tty: booleanParam("allocate a terminal"),

@@ -101,6 +101,7 @@ function everyCall(): readonly Call[] {
     ["POST", "/v1/services/shop_web/rollback", { to: 1 }],
     ["POST", "/v1/services/shop_web/update", { image: "web:v5.1" }],
     ["POST", "/v1/stacks/shop/rollback?dryRun=1"],
+    ["POST", "/v1/stacks/shop/run-templates", stackOf("shop", [serviceOf("shop", "tool")])],
     ["GET", "/v1/tokens"],
     ["POST", "/v1/tokens", { name: "new", role: "viewer" }],
     ["DELETE", "/v1/tokens/new"],

@@ -43,6 +43,7 @@ const BODIES: Readonly<Record<string, unknown>> = {
   checkNode: undefined,
   createToken: { name: "x", role: "viewer" },
   deployStack: SHOP,
+  addOneOffTemplate: SHOP,
   forgetVolume: {},
   moveVolume: { node: "n1" },
   joinNode: {

@@ -55,9 +55,9 @@ test("a crashing task prints its failure and last output once, and the third equ
     hint: expect.not.stringContaining("rollback"),
   });
   expect(stderr.split("\n")).toEqual([
-    "web.1 on n1: v1 running",
+    "web.1 on n1: starting",
     "web: converging, 0 of 1 healthy",
-    "web.1 on n1: v1 failed: exit code 1",
+    "web.1 on n1: failed: exit code 1",
     "last output of web.1:",
     "  no config",
     "  bye",
@@ -103,5 +103,5 @@ test("the last line of a rollback names the rollback once", async () => {
 
 test("a task on a lost node is not shown as healthy", () => {
   const tasks = [taskView("web.1", { unseenSince: "2026-01-01T00:00:00.000Z" })];
-  expect(progressLines([progressView("web", { tasks })], 9, plain)[1]).toMatch(/v1 {2}unknown \(was running\)$/);
+  expect(progressLines([progressView("web", { tasks })], 9, plain)[1]).toMatch(/ {2}unknown \(was running\)$/);
 });

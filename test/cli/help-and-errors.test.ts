@@ -12,7 +12,7 @@ describe("unknown commands and missing arguments", () => {
   test("a Docker or Swarm command fails with a suggestion of the davit equivalent", async () => {
     const meant: Readonly<Record<string, string>> = {
       "log web": "davit logs",
-      "scale web=3": "davit service scale",
+      pull: "davit deploy --pull",
       "stack deploy -c x.yaml hello": "davit deploy -f compose.yaml --name STACK",
       "service remove web": "davit service rm",
       "service drain n1": "davit node drain",

@@ -36,6 +36,8 @@ async function shop(keys = "") {
   };
   return {
     backend,
+    client,
+    cwd,
     edit,
     run,
     deploy: (...flags: string[]) => run("deploy", "--detach", ...flags),
@@ -62,6 +64,7 @@ test("all tasks of a version run one digest until deploy --pull, and a rollback 
   expect(taskIds().filter((id) => before.includes(id))).toEqual([]);
   expect((await deploy("--pull")).output).toContain("nothing to change");
   expect((await run("image", "outdated")).output).toContain("no newer image was found; services checked: 1");
+  expect((await run("stack", "rollback", "--dry-run")).output).toContain(`${TAG}@bbbbbbbbbbbb → ${TAG}@aaaaaaaaaaaa`);
   await run("service", "rollback", "shop_web", "--detach");
   expect(images()).toEqual(twice("a"));
 });
@@ -79,6 +82,38 @@ test("with pull_policy: always, an unchanged file names --pull, and a restart or
   expect(images()).toEqual(twice("c"));
 });
 
+test("davit run uses the digest of the deployed version, also after the tag has moved", async () => {
+  for (const keys of ["", "pull_policy: always"]) {
+    const { deploy, push, images, backend, client, cwd } = await shop(keys);
+    push("a");
+    await deploy();
+    push("b");
+    const runs = ["web", "shop_web"].map((name) => new Harness({ client, cwd }).run("run", name));
+    await until(() => (backend.model.planUntilIdle(), images().length === 4));
+    expect(images()).toEqual([...twice("a"), ...twice("a")]);
+    await client("DELETE /v1/stacks/{name}", { name: "shop" });
+    await Promise.all(runs);
+  }
+});
+
+test.each(["missing", "always"])(
+  "with pull_policy: %s, deploy --pull SERVICE updates only that service",
+  async (policy) => {
+    const { deploy, push, images, edit } = await shop();
+    edit(`pull_policy: ${policy}}\n  worker: {image: '${TAG}', pull_policy: ${policy}`);
+    push("a");
+    await deploy();
+    push("b");
+    const { output } = await deploy("worker");
+    expect([output.includes("nothing to change"), output.match(/\w+(?= is unchanged)/g)]).toEqual([
+      true,
+      policy === "always" ? ["shop_worker"] : null,
+    ]);
+    expect((await deploy("--pull", "always", "worker")).output).toContain("shop: 1 change");
+    expect(images().toSorted()).toEqual([...twice("a"), `${TAG}@${digestOf("b")}`]);
+  },
+);
+
 test("a registry that is down blocks no deployment, but --pull and image outdated fail", async () => {
   const { deploy, push, images, run, edit, backend } = await shop("pull_policy: always");
   push("a");
@@ -89,6 +124,17 @@ test("a registry that is down blocks no deployment, but --pull and image outdate
   expect(images()).toEqual(twice("a"));
   expect(await deploy("--pull")).toMatchObject({ code: 5, output: expect.stringContaining("connection refused") });
   expect((await run("image", "outdated")).code).toBe(5);
+});
+
+test("while the registry is down, a return to the tag that still runs keeps its digest", async () => {
+  const { deploy, push, images, run, backend } = await shop("deploy: {update_config: {order: start-first}}");
+  push("a");
+  await deploy();
+  backend.registry = undefined;
+  backend.model.broken.add("registry.test/web:typo");
+  await run("service", "update", "shop_web", "--image", "registry.test/web:typo", "--detach");
+  await deploy();
+  expect(images()).toEqual(twice("a"));
 });
 
 test("a first deployment uses the image that the nodes have, and only the tag if it was built on a node", async () => {

@@ -1,7 +1,7 @@
 // Tests davit run, exec, cp and port-forward against a test API server whose nodes are fakes.
 
 import { once } from "node:events";
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -130,6 +130,41 @@ describe("davit run", () => {
     expect(oneOffs()).toEqual([]);
     restarted.stop();
     stream.close();
+  });
+
+  test("it runs the Compose file's service, also one that is not deployed, and changes no deployed service", async () => {
+    const { backend, client, model, cli, oneOffs, plannedTask, prepare } = await shop();
+    const cwd = mkdtempSync(join(tmpdir(), "davit-run-"));
+    onTestFinished(() => rmSync(cwd, { recursive: true }));
+    const services = {
+      web: { image: "web:v2" },
+      migrate: { image: "tool:v1", profiles: ["tools"], secrets: ["key"], volumes: ["cache:/cache"] },
+    };
+    const file = { services, secrets: { key: { environment: "TOKEN" } }, volumes: { cache: {} } };
+    writeFileSync(join(cwd, "compose.yaml"), JSON.stringify(file));
+    backend.taskStreamOf = () => echoStream();
+    const before = await client("GET /v1/services");
+    const run = async (...argv: string[]) => {
+      const harness = cli({ cwd });
+      const done = harness.run("run", ...argv);
+      const task = await Promise.race([plannedTask(), done.then(() => expect.fail(harness.stderr))]);
+      const { image, mounts } = taskAssignment(model.state, task).container;
+      prepare(task);
+      expect(await done).toBe(0);
+      await until(() => oneOffs().length === 0);
+      return { image, mounts, stderr: harness.stderr };
+    };
+    expect(await run("web")).toMatchObject({
+      image: "web:v2",
+      stderr: expect.stringContaining("deployed with web:v1"),
+    });
+    expect(await run("--deployed", "web")).toMatchObject({ image: "web:v1" });
+    expect(await run("shop_web")).toMatchObject({ image: "web:v1" });
+    expect(await run("migrate")).toMatchObject({ image: "tool:v1", mounts: { length: 2 } });
+    expect([await client("GET /v1/services"), await client("GET /v1/secrets")]).toEqual([before, []]);
+    await expect(client.runOneOff("shop_web", { tty: false, template: "unknown" }, "run")).rejects.toThrow(
+      "no longer has",
+    );
   });
 
   test("old agents get no one-off container and no variables", async () => {

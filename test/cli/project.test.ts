@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { wakeServices } from "../../src/core/commands/idle-scaling.ts";
 import { readUpOptions } from "../../src/coordinator/options.ts";
+import { asId } from "../../src/core/model/ids.ts";
 import { serve, until } from "../api/serving.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 
@@ -223,7 +224,10 @@ describe("davit deploy SERVICE", () => {
     const { davit, cwd } = await project();
     await davit("down db");
     const result = await davit("deploy -d web");
-    expect(result).toMatchObject({ code: 0, stderr: "warning: shop_web depends on shop_db, which is not deployed\n" });
+    expect(result).toMatchObject({
+      code: 0,
+      stderr: "warning: shop_web depends on shop_db, which is not deployed; davit deploy without names deploys both\n",
+    });
     expect((await davit("deploy wep")).stderr).toContain("no service 'wep'; did you mean web?");
     writeFileSync(join(cwd, "compose.yaml"), "services: { api: { image: api:v1, ports: ['8080:80'] } }");
     expect(await davit("deploy api")).toMatchObject({ code: 4, stderr: expect.stringContaining("shop_web") });
@@ -249,6 +253,134 @@ describe("davit stack rollback", () => {
     writeFileSync(join(cwd, "compose.yaml"), `services: { web: { image: web:v2, deploy: ${deploy} } }`);
     await davit("deploy");
     expect((await davit("rollout history shop_web")).stdout).toMatch(/\n {2}2 .*\n\* 1 /);
+  });
+});
+
+describe("habits from Docker Compose", () => {
+  const WEB = "services: { web: { image: web:v1, ports: ['127.0.0.1:8090:80', '81'] } }";
+
+  test("commands and flags work under Compose's names, and the groups of commands take short names", async () => {
+    const { davit, running, client, root } = await project();
+    const lines = ["scale web=2", "service ps web db", "rollout history web", "job history report", "compose ps", "ls"];
+    for (const line of [...lines, "config -q", "deploy --pull missing db", "compose -p shop up -d --pull=always db"])
+      expect([line, await davit(line)]).toMatchObject([line, { code: 0 }]);
+    expect(await running()).toMatchObject({ shop_web: 2 });
+    expect((await davit("config --services")).stdout).toBe("web\ndb\nagent\nreport\n");
+    expect((await davit("scale web=1", { cwd: root })).code).toBe(3);
+    const [before] = await client("GET /v1/tasks", { service: "shop_db" });
+    expect((await davit("deploy --force-recreate db")).code).toBe(0);
+    expect(await client("GET /v1/tasks", { service: "shop_db" })).not.toMatchObject([{ id: before?.id }]);
+  });
+
+  test("deploy and the lists show where a service answers, and ps names stopped services", async () => {
+    const { davit } = await project(WEB);
+    for (const line of ["ps", "service ls"]) expect((await davit(line)).stdout).toContain("127.0.0.1:8090→80 30000→81");
+    expect((await davit("stop")).stderr).toMatch(/^shop_web: stopped$/m);
+    expect((await davit("ps")).stderr).toContain("stopped: shop_web; davit start");
+    expect((await davit("stack ls")).stdout).toContain("(1 stopped)");
+    expect((await davit("deploy")).stderr).toContain("shop_web is published on every node: 127.0.0.1:8090→80");
+  });
+
+  test("the progress of a restart tells the old task from the new one, and repeats nothing", async () => {
+    const { davit } = await project("services: { db: { image: db:v1, volumes: [data:/data] } }\nvolumes: { data: {} }");
+    const lines = (await davit("restart")).stderr.split("\n");
+    expect(lines).toEqual([...new Set(lines)]);
+    expect(lines.filter((line) => line.includes("(healthy)"))).toEqual([
+      expect.stringMatching(/^shop_db.1 on n\d: running/),
+    ]);
+  });
+
+  test("a named service is deployed whatever its profile, and a deployment says why it removes it", async () => {
+    const { davit, running } = await project(
+      "services: { web: { image: web:v1 }, db: { image: db:v1, profiles: [tools] } }",
+    );
+    await davit("deploy db");
+    expect(await running()).toEqual({ shop_db: 1, shop_web: 1 });
+    expect((await davit("deploy")).stderr).toContain(
+      "removes shop_db, because its profile is not active; --profile tools",
+    );
+  });
+
+  test("another project of the same name replaces the stack only after a question, and down -v spares its data", async () => {
+    const { davit, cwd, running, client } = await project();
+    writeFileSync(
+      join(cwd, "compose.yaml"),
+      "services: { b: { image: b:v1, volumes: [own:/data] } }\nvolumes: { own: {} }",
+    );
+    expect(await davit("deploy", { answers: ["n"] })).toMatchObject({
+      code: 1,
+      asked: [expect.stringContaining("shop_db")],
+    });
+    expect(await running()).toMatchObject({ shop_db: 1 });
+    expect(await davit("deploy")).toMatchObject({ code: 0, stderr: expect.stringContaining("no service in common") });
+    expect((await davit("down -v --dry-run")).stdout).toContain("- volume shop_own");
+    expect(await running()).toEqual({ shop_b: 1 });
+    expect((await davit("down -v --detach")).stderr).toContain("these volumes stay: shop_data");
+    expect(await client("GET /v1/volumes")).toMatchObject([{ name: "shop_data" }]);
+  });
+
+  test("a service that has exited is shown as completed, and start runs it again", async () => {
+    const { davit, client, backend, running } = await project("services: { db: { image: db:v1, restart: 'no' } }");
+    backend.run(20_000);
+    for (const { id } of backend.model.state.task.values())
+      backend.model.status(id, { state: "complete", exhausted: true, exitCode: 0 });
+    expect((await davit("deploy")).stderr).toContain("shop_db: completed; davit start shop_db runs it again");
+    expect(await client("GET /v1/stacks")).toMatchObject([{ state: "healthy", completed: 1 }]);
+    expect(await davit("start db")).toMatchObject({ code: 0, stdout: "starting shop_db\n" });
+    expect(await running()).toEqual({ shop_db: 1 });
+  });
+
+  test("a first deployment ends as soon as a task fails that is never restarted", async () => {
+    const { davit, backend, client, cwd } = await project(WEB);
+    writeFileSync(join(cwd, "compose.yaml"), "services: { once: { image: once:v1, restart: 'no' } }");
+    backend.model.broken.add("once:v1");
+    await davit("deploy -d once");
+    backend.run(1_000);
+    for (const { id } of await client("GET /v1/tasks", { service: "shop_once" }))
+      backend.model.status(asId(id), { state: "failed", exhausted: true, exitCode: 1 });
+    expect(await davit("deploy once")).toMatchObject({ code: 6, stderr: expect.stringContaining("is not restarted") });
+  });
+
+  test("restart warns that it does not send a changed file", async () => {
+    const { davit, cwd } = await project(WEB);
+    writeFileSync(join(cwd, "a.conf"), "one");
+    writeFileSync(join(cwd, "compose.yaml"), "services: { web: { image: web:v1, volumes: ['./a.conf:/a.conf:ro'] } }");
+    await davit("deploy");
+    expect((await davit("restart")).stderr).not.toContain("warning");
+    writeFileSync(join(cwd, "a.conf"), "two");
+    expect((await davit("restart")).stderr).toContain("shop_web keeps the old content");
+  });
+
+  test("a failed release of several services names stack rollback, which never returns to a failed version", async () => {
+    const { davit, backend, versions } = await project();
+    backend.run(20_000);
+    backend.model.broken.add("web:bad");
+    expect(await davit("deploy", { env: { WEB: "bad", DB: "v2" } })).toMatchObject({
+      code: 6,
+      stderr: expect.stringContaining("or run davit stack rollback shop"),
+    });
+    await davit("deploy", { env: { WEB: "v3", DB: "v2" } });
+    expect((await davit("rollout history web")).stdout).toContain("its update failed");
+    expect(await davit("stack rollback")).toMatchObject({
+      code: 0,
+      stderr: expect.stringContaining("version 2 of shop_web is skipped"),
+    });
+    expect(await versions()).toMatchObject({ shop_web: 1 });
+  });
+
+  test("logs -f --tail shortens only the logs of tasks that had started before", async () => {
+    const { davit, backend, client } = await project(WEB);
+    const tails: unknown[] = [];
+    backend.logsOf = (_id, query) => (tails.push(query.get("tail")), { lines: [] });
+    const abort = new AbortController();
+    const reading = Array.fromAsync(client.logs({ stack: "shop", follow: true, tail: 0 }, abort.signal)).catch(
+      () => [],
+    );
+    await until(() => tails.length === 1);
+    await davit("restart");
+    abort.abort();
+    await reading;
+    expect(tails).toEqual(["0", null]);
   });
 });
 

@@ -27,7 +27,7 @@ describe("waiting for a change", () => {
     backend.run(5_000);
     expect(await done).toBe(0);
     expect(cli.stdout).toBe("shop_web is updating to version 2\n");
-    expect(cli.stderr).toMatch(/^shop_web\.1 on n1: v2 running/m);
+    expect(cli.stderr).toMatch(/^shop_web\.1 on n1: running/m);
     expect(cli.stderr).toMatch(/^done; monitoring continues in the background: shop_web\n$/m);
     expect(cli.stderr).not.toContain("\u001b");
     const lines = cli.stderr.trim().split("\n");
@@ -57,9 +57,9 @@ describe("waiting for a change", () => {
       [
         "shop_web is scaled to 3",
         "shop_web: converged, 3 of 3 healthy",
-        "  shop_web.1                n1            v1  running (healthy)",
-        "  shop_web.2                n1            v1  running (healthy)",
-        "  shop_web.3                n1            v1  running (healthy)",
+        "  shop_web.1                n1            running (healthy)",
+        "  shop_web.2                n1            running (healthy)",
+        "  shop_web.3                n1            running (healthy)",
         "",
       ].join("\n"),
     );

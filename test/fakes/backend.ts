@@ -47,7 +47,8 @@ class FakeCluster {
   /** IDs of nodes that do not apply new routes. All other nodes have the routes of the newest revision. */
   readonly behind = new Set<string>();
   /** The log lines that a task's node returns, and an optional error that ends the stream. */
-  logsOf: (id: TaskId) => { readonly lines: readonly TaskLogLine[]; readonly fails?: string } = () => ({ lines: [] });
+  logsOf: (id: TaskId, query: URLSearchParams) => { readonly lines: readonly TaskLogLine[]; readonly fails?: string } =
+    () => ({ lines: [] });
   /** Creates the stream for an exec request. */
   execOf: (request: ExecRequest) => Duplex = () => new PassThrough();
   /** Creates the stream for davit run, cp or port-forward. */
@@ -213,8 +214,8 @@ class FakeCluster {
           const digest = image.split("@")[1] ?? this.registry.get(image);
           return digest === undefined ? { reason: "it has no such image" } : { digest };
         },
-        logs: async (_node, taskId, _query, onLine) => {
-          const { lines, fails } = this.logsOf(asId(taskId));
+        logs: async (_node, taskId, query, onLine) => {
+          const { lines, fails } = this.logsOf(asId(taskId), new URLSearchParams(query));
           for (const line of lines) onLine({ ...line, attempt: 1 });
           if (fails !== undefined) throw new Error(fails);
         },

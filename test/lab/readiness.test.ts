@@ -67,7 +67,7 @@ test("a task listening only on loopback becomes ready after a minute with a warn
     await waitUntil(`${service} is ready`, 90_000, async () => {
       const [task] = await stack.tasks(service);
       if (task?.state === "running" && task.healthy !== true)
-        expect(task.reason).toBe("waits until it listens on port 8080");
+        expect(task.reason).toMatch(/^waits until it listens on port 8080(, for up to 10 s)?$/);
       return task?.healthy === true;
     });
     order.push(service);

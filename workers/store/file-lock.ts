@@ -22,7 +22,7 @@ export function lockFile(path: string): () => void {
       "conflict",
       `cannot open the data directory: another coordinator (pid ${holder || "unknown"}) uses it`,
       {
-        hint: "stop that one first, or use another --data-dir",
+        hint: "to start a Compose file on the running coordinator, use davit deploy. A second coordinator needs another --data-dir",
       },
     );
   }

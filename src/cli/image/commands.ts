@@ -114,6 +114,7 @@ const outdated = buildCommand<{ readonly stack?: string; readonly json: boolean 
     const rows = checks
       .filter(({ state }) => state === "outdated")
       .map(({ service, image, digest, latestDigest }) => [service, image, shortHex(digest), shortHex(latestDigest)]);
+    if (unknown.length > 0 && unknown.length === checks.length) return printResult(this, "no image could be checked");
     if (rows.length === 0)
       return printResult(this, `no newer image was found; services checked: ${checks.length - unknown.length}`);
     printResult(this, renderTable(["SERVICE", "IMAGE", "RUNNING", "LATEST"], rows));

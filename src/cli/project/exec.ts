@@ -4,11 +4,13 @@
 import { buildCommand } from "@stricli/core";
 import type { ExecQuery } from "../../client/exec.ts";
 import { DavitError } from "../../core/model/errors.ts";
+import { COMPOSE_FLAGS } from "../compose-files.ts";
 import type { CliContext } from "../context.ts";
 import { parseVariables } from "../labels.ts";
 import { manyRefs } from "../refs.ts";
 import { attachUntilExit, EXEC_FLAGS, requireTerminal } from "../service/exec.ts";
 import { findService, PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags, projectServiceNames } from "./project.ts";
+import { findRunSource, type RunSourceFlags } from "./run-source.ts";
 import { findRunningTasks, INDEX_FLAG } from "./tasks.ts";
 
 type CommonFlags = ProjectFlags & {
@@ -60,17 +62,18 @@ export const exec = buildCommand<CommonFlags & { readonly index?: number }, stri
   },
 });
 
-type RunFlags = CommonFlags & {
-  readonly entrypoint?: string;
-  readonly rm: boolean;
-  readonly noDeps: boolean;
-};
+type RunFlags = CommonFlags &
+  RunSourceFlags & {
+    readonly entrypoint?: string;
+    readonly rm: boolean;
+    readonly noDeps: boolean;
+  };
 
 export const run = buildCommand<RunFlags, string[], CliContext>({
   docs: {
     brief: "run a command in a new container of a service, such as a migration or a console",
     fullDescription:
-      "Runs one container with the image, environment, secrets, volumes and networks of the service as it is deployed, even if it is stopped. The container gets no connections. It is removed when the command ends or davit is interrupted. Everything after the service belongs to the command. The exit code is the command's.",
+      "Runs one container with the image, environment, secrets, volumes and networks of the service as the Compose file has it now. The deployed service is not changed. A full name such as shop_web runs the service as it is deployed. The container gets no connections. It is removed when the command ends or davit is interrupted. Everything after the service belongs to the command. The exit code is the command's.",
   },
   parameters: {
     aliases: ALIASES,
@@ -85,15 +88,18 @@ export const run = buildCommand<RunFlags, string[], CliContext>({
         brief: "replace the image's entrypoint",
         placeholder: "COMMAND",
       },
+      deployed: { kind: "boolean", brief: "use the service as it is deployed, not the Compose file", default: false },
+      build: { kind: "boolean", brief: "build the service's image first, as deploy --build does", default: false },
+      profile: { ...COMPOSE_FLAGS.profile, hidden: true },
       rm: { kind: "boolean", brief: "no effect: the container is always removed", default: false },
       noDeps: { kind: "boolean", brief: "no effect: other services are never started", default: false },
     },
   },
   async func(flags, name = "", ...argv) {
     const query = { ...toQuery(this, flags, name), ...(await commandOf(flags.entrypoint, argv)) };
-    const service = await findService(this, flags, name);
+    const { name: service, ...source } = await findRunSource(this, flags, name);
     const client = await this.client();
-    const stream = await client.runOneOff(service.id, query, `cannot run a container of ${service.name}`);
+    const stream = await client.runOneOff(service, { ...query, ...source }, `cannot run a container of ${service}`);
     // Ctrl-C must end this process while the image is pulled, so the terminal stays as it is until the start.
     stream.onOutput((streamName, bytes) => this.terminal.write(streamName, bytes));
     await Promise.race([stream.started, stream.exited]);

@@ -6,8 +6,10 @@ import { DavitError } from "../../core/model/errors.ts";
 import { isJobMode } from "../../core/model/service-spec.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
 import { isDetached } from "../poll.ts";
+import { hasAttemptFailed } from "../render/tasks.ts";
 import { confirmRemoval, removeStack, STACK_RM_FLAGS, type StackRmFlags } from "../stack/commands.ts";
 import { acceptVersion, expectVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
+import { findChangedConfigs, findUndeclaredVolumes } from "./file-differences.ts";
 import {
   findServices,
   OPTIONAL_SERVICES,
@@ -44,19 +46,31 @@ export const stop = buildCommand<Flags, string[], CliContext>({
 });
 
 export const start = buildCommand<Flags, string[], CliContext>({
-  docs: { brief: "start stopped or sleeping services of this folder's stack" },
+  docs: { brief: "start stopped, sleeping or exited services of this folder's stack" },
   parameters: PARAMETERS,
   async func(flags, ...names) {
     const groups = await inDependencyOrder(this, await findServices(this, flags, names));
     const client = await this.client();
     await changeInGroups(this, groups, flags, async (before) => {
-      const service = await client("POST /v1/services/{ref}/start", { ref: before.id });
-      printResult(this, describeStart(before));
+      const hasExited = await hasExitedTasksOnly(this, before);
+      const service = await client(hasExited ? "POST /v1/services/{ref}/restart" : "POST /v1/services/{ref}/start", {
+        ref: before.id,
+      });
+      printResult(this, hasExited ? `starting ${before.name}` : describeStart(before));
       // A job would report the result of its last run, which this command did not start.
       return isJobMode(service.mode) ? undefined : service;
     });
   },
 });
+
+async function hasExitedTasksOnly(context: CliContext, { id, mode }: ServiceView): Promise<boolean> {
+  if (isJobMode(mode)) return false;
+  const client = await context.client();
+  const tasks = (await client("GET /v1/services/{ref}/tasks", { ref: id })).filter(
+    ({ desired }) => desired === "running",
+  );
+  return tasks.length > 0 && tasks.every((task) => task.state === "complete" || hasAttemptFailed(task));
+}
 
 function describeStart({ name, mode, stopped, asleep }: ServiceView): string {
   if (mode.kind === "replicated" && mode.replicas === 0)
@@ -89,6 +103,8 @@ export const restart = buildCommand<Flags, string[], CliContext>({
       restarted.push(await client("POST /v1/services/{ref}/restart", { ref: id }));
       printResult(this, `restarting ${name}`);
     }
+    for (const name of await findChangedConfigs(this, flags, restarted))
+      printInfo(this, `warning: ${name} keeps the old content of files that you have changed; davit deploy sends them`);
     await waitUnlessDetached(this, restarted.map(expectVersion), { ...flags, waitMonitor: false });
   },
 });
@@ -138,7 +154,7 @@ async function changeInGroups(
   }
 }
 
-type DownFlags = ProjectFlags & StackRmFlags & { readonly removeOrphans: boolean };
+type DownFlags = ProjectFlags & StackRmFlags & { readonly removeOrphans: boolean; readonly dryRun: boolean };
 
 export const down = buildCommand<DownFlags, string[], CliContext>({
   docs: {
@@ -155,6 +171,11 @@ export const down = buildCommand<DownFlags, string[], CliContext>({
     flags: {
       ...PROJECT_FLAGS,
       ...STACK_RM_FLAGS,
+      volumes: {
+        ...STACK_RM_FLAGS.volumes,
+        brief: "also remove the Compose file's volumes, and delete their data on all nodes",
+      },
+      dryRun: { kind: "boolean", brief: "show the plan, change nothing", default: false },
       removeOrphans: { kind: "boolean", brief: "no effect: all services of the stack are removed", default: false },
     },
   },
@@ -162,22 +183,26 @@ export const down = buildCommand<DownFlags, string[], CliContext>({
     if (names.length > 0) return await removeServices(this, flags, names);
     const stack = await requireProject(this, flags);
     const client = await this.client();
-    const volumes = flags.volumes
+    const stackVolumes = flags.volumes
       ? (await client("GET /v1/volumes")).filter((one) => one.stack === stack && !one.external)
       : [];
+    const kept = await findUndeclaredVolumes(this, flags, stackVolumes);
+    const volumes = stackVolumes.filter(({ name }) => !kept.includes(name));
     // After an earlier `down`, only the volumes are left.
     const services =
-      volumes.length > 0 ? await client("GET /v1/services", { stack }) : await findServices(this, flags, []);
+      stackVolumes.length > 0 ? await client("GET /v1/services", { stack }) : await findServices(this, flags, []);
     const data = volumes.length === 0 ? "" : `, and delete the data of ${volumes.map(({ name }) => name).join(", ")}`;
     const count = `${services.length} ${services.length === 1 ? "service" : "services"}`;
-    if (await confirmRemoval(this, flags, `Remove stack ${stack} (${count})${data}?`))
-      await removeStack(this, stack, flags);
+    if (!flags.dryRun && !(await confirmRemoval(this, flags, `Remove stack ${stack} (${count})${data}?`))) return;
+    await removeStack(this, stack, flags, kept);
+    if (kept.length > 0)
+      printInfo(this, `to delete the volumes that the Compose file does not have: davit stack rm --volumes ${stack}`);
   },
 });
 
 async function removeServices(context: CliContext, flags: DownFlags, names: readonly string[]): Promise<void> {
-  if (flags.volumes || flags.removeOrphans)
-    throw new DavitError("invalid_input", "--volumes and --remove-orphans apply only to a whole stack", {
+  if (flags.volumes || flags.removeOrphans || flags.dryRun)
+    throw new DavitError("invalid_input", "--volumes, --remove-orphans and --dry-run apply only to a whole stack", {
       hint: "leave out the flag. davit volume rm removes a single volume",
     });
   const services = await findServices(context, flags, names);

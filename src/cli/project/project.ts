@@ -43,11 +43,12 @@ export const OPTIONAL_SERVICES = {
 } as const;
 
 /** Returns the stack's name, or undefined if neither a flag, a variable nor a Compose file names one. */
-export async function findProject(
-  context: CliContext,
-  { projectName, ...flags }: ProjectFlags,
-): Promise<string | undefined> {
-  return await findStackName(context, { ...flags, ...(projectName !== undefined && { name: projectName }) });
+export async function findProject(context: CliContext, flags: ProjectFlags): Promise<string | undefined> {
+  return await findStackName(context, toComposeFlags(flags));
+}
+
+export function toComposeFlags({ projectName, ...flags }: ProjectFlags): ComposeFlags {
+  return { ...flags, ...(projectName !== undefined && { name: projectName }) };
 }
 
 /** Like `findProject`, but throws `invalid_input` if there is none. */

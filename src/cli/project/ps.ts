@@ -3,7 +3,7 @@
 import { buildCommand } from "@stricli/core";
 import type { TaskView } from "../../contract/tasks.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import { type CliContext, JSON_FLAG, printJson } from "../context.ts";
+import { type CliContext, JSON_FLAG, printInfo, printJson } from "../context.ts";
 import { manyRefs, stackNames } from "../refs.ts";
 import { printTasks } from "../render/tasks.ts";
 import { findProject, findServices, PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags } from "./project.ts";
@@ -40,8 +40,13 @@ export const ps = buildCommand<Flags, string[], CliContext>({
     const isSelected = await taskFilter(this, project, names);
     const client = await this.client();
     const tasks = (await client("GET /v1/tasks", { all, ...(node === undefined ? {} : { node }) })).filter(isSelected);
-    if (json) printJson(this, tasks);
-    else printTasks(this, tasks);
+    if (json) return printJson(this, tasks);
+    await printTasks(this, tasks);
+    const stoppedNames = (await client("GET /v1/services"))
+      .filter(({ id, stack, stopped }) => stopped === true && isSelected({ serviceId: id, ...(stack && { stack }) }))
+      .map(({ name }) => name);
+    if (stoppedNames.length > 0)
+      printInfo(this, `stopped: ${stoppedNames.join(", ")}; davit start starts services again`);
   },
 });
 
@@ -49,7 +54,7 @@ async function taskFilter(
   context: CliContext,
   flags: ProjectFlags,
   names: readonly string[],
-): Promise<(task: TaskView) => boolean> {
+): Promise<(task: Pick<TaskView, "serviceId" | "stack">) => boolean> {
   const hasProjectFlag = Object.values(flags).some((value) => value !== undefined);
   if (names.length === 0 && !hasProjectFlag) return () => true;
   if (names.length === 0) {

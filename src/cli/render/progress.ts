@@ -14,10 +14,13 @@ export class ProgressPrinter {
   readonly #liveLines: LiveLines;
   readonly #paint: Paint;
   readonly #lastLineByKey = new Map<string, string>();
+  /** The states and messages of services that were printed. */
+  readonly #printedStates = new Set<string>();
   /** The failures that were printed, as "task ID/reason". */
   readonly #printedFailures = new Set<string>();
   /** The services and versions whose last output was printed. Replicas usually fail with the same output. */
   readonly #printedOutputs = new Set<string>();
+  #isFirstUpdate = true;
 
   constructor(context: CliContext) {
     this.#context = context;
@@ -36,22 +39,37 @@ export class ProgressPrinter {
     }
     for (const service of progress) {
       for (const task of service.tasks) {
-        this.#printTask(task);
+        this.#printTask(task, service);
         this.#printLastOutput(task);
       }
-      this.#printIfChanged(service.serviceId, formatServiceSummary(service, plain));
+      this.#printService(service);
     }
+    this.#isFirstUpdate = false;
   }
 
-  #printTask(task: TaskView): void {
+  /** While a service changes, its tasks' lines show which are healthy, so a new count alone prints nothing. */
+  #printService(service: ProgressView): void {
+    const news = service.done ? "done" : `${service.state}/${withoutRepetitions(service)}`;
+    const key = `${service.serviceId}/${news}`;
+    if (!service.done && this.#printedStates.has(key)) return;
+    this.#printedStates.add(key);
+    this.#printIfChanged(service.serviceId, formatServiceSummary(service, plain));
+  }
+
+  #printTask(task: TaskView, service: ProgressView): void {
     const failure = `${task.id}/${task.reason}`;
     // A new attempt keeps the reason of the failed one until it runs.
     const isRetrying = task.attempt > 1 && task.state === "running" && task.healthy === undefined;
     if (task.desired === "running" && task.healthy !== true && (isRetrying || this.#printedFailures.has(failure)))
       return;
     if (hasAttemptFailed(task)) this.#printedFailures.add(failure);
+    const status = formatTaskStatus(task, plain);
+    // A task that was healthy before the command began is no news, nor is one that is about to get a node.
+    const isNoNews = task.reason === "" && (task.node === undefined || (this.#isFirstUpdate && task.healthy === true));
+    const hasChanged = this.#lastLineByKey.get(task.id) !== status;
+    this.#lastLineByKey.set(task.id, task.node === undefined && isNoNews ? "" : status);
     const node = task.node === undefined ? "" : ` on ${task.node}`;
-    this.#printIfChanged(task.id, `${task.name}${node}: v${task.specVersion} ${formatTaskStatus(task, plain)}`);
+    if (hasChanged && !isNoNews) this.printLine(`${labelOf(task, service)}${node}: ${status}`);
   }
 
   #printLastOutput(task: TaskView): void {
@@ -82,21 +100,36 @@ export class ProgressPrinter {
 export function progressLines(progress: readonly ProgressView[], maxLines: number, paint: Paint): readonly string[] {
   const allLines = progress.flatMap((service) => [
     formatServiceSummary(service, paint),
-    ...service.tasks.map(taskLineFormatter(paint)),
+    ...service.tasks.map(taskLineFormatter(service, paint)),
   ]);
   if (allLines.length <= maxLines) return allLines;
   const unsettledLines = progress.flatMap((service) => {
     const tasks = service.tasks.filter((task) => toneOf(task) === "busy" || toneOf(task) === "bad");
-    return [formatServiceSummary(service, paint), ...tasks.map(taskLineFormatter(paint))];
+    return [formatServiceSummary(service, paint), ...tasks.map(taskLineFormatter(service, paint))];
   });
   return unsettledLines.length <= maxLines
     ? unsettledLines
     : progress.map((service) => formatServiceSummary(service, paint));
 }
 
-function taskLineFormatter(paint: Paint): (task: TaskView) => string {
+function taskLineFormatter(service: ProgressView, paint: Paint): (task: TaskView) => string {
   return (task) =>
-    `  ${task.name.padEnd(24)}  ${nodeOf(task).padEnd(12)}  v${task.specVersion}  ${formatTaskStatus(task, paint)}`;
+    `  ${labelOf(task, service).padEnd(24)}  ${nodeOf(task).padEnd(12)}  ${formatTaskStatus(task, paint)}`;
+}
+
+/** Marks a task that is being replaced, because its replacement has the same name. */
+function labelOf({ name, specVersion, createdAt }: TaskView, { tasks }: ProgressView): string {
+  const isOld = tasks.some(
+    (other) => other.createdAt > createdAt && (other.name === name || other.specVersion !== specVersion),
+  );
+  return isOld ? `${name} (old)` : name;
+}
+
+/** The steps of a start are one state for the user. A task that should end is stopping, however healthy it is. */
+function formatPhase(task: TaskView): string {
+  const state = formatTaskState(task);
+  if (task.desired !== "running" && state.startsWith("running")) return "stopping";
+  return state.replace(/^(assigned|preparing|ready|running(?! \())/, "starting");
 }
 
 function nodeOf(task: TaskView): string {
@@ -105,13 +138,19 @@ function nodeOf(task: TaskView): string {
 
 function formatTaskStatus(task: TaskView, paint: Paint): string {
   const reason = sanitize(task.reason);
-  return `${paint(toneOf(task), formatTaskState(task))}${reason === "" ? "" : `: ${reason}`}`;
+  return `${paint(toneOf(task), formatPhase(task))}${reason === "" ? "" : `: ${reason}`}`;
 }
 
 function formatServiceSummary(service: ProgressView, paint: Paint): string {
+  // These services have no task that could be healthy.
+  if (service.state === "converged" && /^(stopped|completed)\b/.test(service.message))
+    return `${service.service}: ${paint(toneOfService(service), sanitize(service.message))}`;
   const label = STATE_LABELS[service.state] ?? service.state.replaceAll("_", " ");
   const heading = `${service.service}: ${paint(toneOfService(service), label)}`;
-  const healthyCount = service.state.startsWith("remov") ? "" : `${service.healthy} of ${service.desired} healthy`;
+  const healthyCount =
+    service.state.startsWith("remov") || service.desired === 0
+      ? ""
+      : `${service.healthy} of ${service.desired} healthy`;
   const message = sanitize(withoutRepetitions(service));
   if (message.startsWith(label))
     return `${heading}${message.slice(label.length)}${healthyCount === "" ? "" : `; ${healthyCount}`}`;

@@ -10,9 +10,16 @@ import { formatAge, shortId, shortImage } from "./units.ts";
 /** Maximum width of the REASON column. `--json` shows longer reasons in full. */
 const MAX_REASON_COLUMNS = 100;
 
-export function printTasks(context: CliContext, tasks: readonly TaskView[]): void {
-  if (tasks.length === 0) printResult(context, "there are no tasks");
-  else printResult(context, renderTasks(tasks, context.nowMs(), paintFor(context.hasColor.stdout)));
+/** The ports that every node publishes for a service are shown with each of its tasks. */
+export async function printTasks(context: CliContext, tasks: readonly TaskView[]): Promise<void> {
+  if (tasks.length === 0) return printResult(context, "there are no tasks");
+  const client = await context.client();
+  const portsById = new Map((await client("GET /v1/services")).map(({ id, publishedPorts }) => [id, publishedPorts]));
+  const rows = tasks.map((task) => {
+    const publishedPorts = task.desired === "running" ? (portsById.get(task.serviceId) ?? []) : [];
+    return { ...task, hostPorts: [...task.hostPorts, ...publishedPorts] };
+  });
+  printResult(context, renderTasks(rows, context.nowMs(), paintFor(context.hasColor.stdout)));
 }
 
 export function renderTasks(tasks: readonly TaskView[], nowMs: number, paint: Paint = plain): string {
@@ -23,13 +30,13 @@ export function renderTasks(tasks: readonly TaskView[], nowMs: number, paint: Pa
     task.node ?? "-",
     paint(toneOf(task), formatTaskState(task)),
     formatAge(task.stateAt, nowMs),
-    task.hostPorts.map(formatPort).join(" "),
+    task.hostPorts.map(formatHostPort).join(" "),
     truncate(sanitize(task.reason), MAX_REASON_COLUMNS),
   ]);
   return renderTable(["ID", "NAME", "IMAGE", "NODE", "STATE", "SINCE", "HOST PORTS", "REASON"], rows);
 }
 
-function formatPort({ hostIp, published, target, protocol }: TaskView["hostPorts"][number]): string {
+export function formatHostPort({ hostIp, published, target, protocol }: TaskView["hostPorts"][number]): string {
   return `${hostIp === undefined ? "" : `${hostIp}:`}${published}→${target}${protocol === "udp" ? "/udp" : ""}`;
 }
 

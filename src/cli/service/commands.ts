@@ -15,9 +15,10 @@ import {
   printJson,
 } from "../context.ts";
 import { parseVariables } from "../labels.ts";
-import { manyRefs, oneRef, serviceNames, serviceScalePrefixes } from "../refs.ts";
+import { manyServices, oneService, SERVICE_PARSER, toFullName } from "../project/short-names.ts";
+import { manyRefs, serviceNames, serviceScalePrefixes } from "../refs.ts";
 import { truncate, renderTable } from "../render/table.ts";
-import { printTasks } from "../render/tasks.ts";
+import { formatHostPort, printTasks } from "../render/tasks.ts";
 import { printEmptyList, STACK_FLAG } from "../stack-filter.ts";
 import { shortId, shortImage } from "../render/units.ts";
 import {
@@ -65,7 +66,7 @@ export function renderServices(services: readonly ServiceView[]): string {
     service.mode.kind,
     `${service.healthy}/${service.desired}`,
     shortImage(service.image),
-    service.ports.map(formatPort).join(" "),
+    formatPorts(service),
     service.updateStatus?.state ?? "",
     truncate(
       [
@@ -79,22 +80,30 @@ export function renderServices(services: readonly ServiceView[]): string {
   return renderTable(["ID", "NAME", "MODE", "HEALTHY", "IMAGE", "PORTS", "UPDATE", "WAITING"], rows);
 }
 
-function formatPort({ published: { from, to }, target, protocol }: ServiceView["ports"][number]): string {
-  return `${from === to ? from : `${from}–${to}`}→${target}${protocol === "udp" ? "/udp" : ""}`;
+/** Shows the port that was chosen from a range. Older coordinators report only the range. */
+function formatPorts({ ports, publishedPorts }: ServiceView): string {
+  if (publishedPorts === undefined) return ports.map(formatPort).join(" ");
+  return [...publishedPorts.map(formatHostPort), ...ports.filter(({ mode }) => mode === "host").map(formatPort)].join(
+    " ",
+  );
+}
+
+function formatPort({ hostIp, published: { from, to }, target, protocol }: ServiceView["ports"][number]): string {
+  return `${hostIp === undefined ? "" : `${hostIp}:`}${from === to ? from : `${from}–${to}`}→${target}${protocol === "udp" ? "/udp" : ""}`;
 }
 
 /** davit service ps SERVICE…: lists the tasks of services. With --all it includes ended tasks. */
 const servicePs = buildCommand<{ readonly all: boolean; readonly json: boolean }, string[], CliContext>({
   docs: { brief: "list the tasks of services" },
   parameters: {
-    positional: manyRefs("SERVICE", "names or IDs", serviceNames),
+    positional: manyServices("SERVICE", "names or IDs"),
     flags: { all: { kind: "boolean", brief: "include stopped tasks", default: false }, json: JSON_FLAG },
   },
   async func({ all, json }, ...refs) {
     const client = await this.client();
     const tasks = (await Promise.all(refs.map((ref) => client("GET /v1/services/{ref}/tasks", { ref, all })))).flat();
     if (json) printJson(this, tasks);
-    else printTasks(this, tasks);
+    else await printTasks(this, tasks);
   },
 });
 
@@ -102,7 +111,7 @@ const servicePs = buildCommand<{ readonly all: boolean; readonly json: boolean }
 const serviceInspect = buildCommand<{ readonly json: boolean }, [string], CliContext>({
   docs: { brief: "show a service as JSON, with its specification, versions and tasks" },
   parameters: {
-    positional: oneRef("SERVICE", "name, ID or start of the ID", serviceNames),
+    positional: oneService("SERVICE", "name, ID or start of the ID"),
     flags: { json: ALWAYS_JSON_FLAG },
   },
   async func(_flags, ref) {
@@ -112,14 +121,16 @@ const serviceInspect = buildCommand<{ readonly json: boolean }, [string], CliCon
 });
 
 /** davit service scale web=6 api=2 */
-const serviceScale = buildCommand<WaitFlags, string[], CliContext>({
+export const serviceScale = buildCommand<WaitFlags, string[], CliContext>({
   docs: { brief: "change the number of replicas" },
   parameters: {
     positional: manyRefs("SERVICE=N", "service and number of replicas, such as web=6", serviceScalePrefixes),
     flags: WAIT_FLAGS,
   },
   async func(flags, ...scaleArgs) {
-    const targets = scaleArgs.map(parseScaleArgument);
+    const targets = await Promise.all(
+      scaleArgs.map(parseScaleArgument).map(async (target) => ({ ...target, ref: await toFullName(this, target.ref) })),
+    );
     const duplicate = targets.find(({ ref }, index) => targets.findIndex((other) => other.ref === ref) !== index);
     if (duplicate !== undefined)
       throw new DavitError("invalid_input", `${duplicate.ref} is given twice: write one number of replicas for it`);
@@ -163,7 +174,7 @@ type UpdateFlags = WaitFlags & {
 const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
   docs: { brief: "change a service's image or environment, or replace its tasks" },
   parameters: {
-    positional: oneRef("SERVICE", "name, ID or start of the ID", serviceNames),
+    positional: oneService("SERVICE", "name, ID or start of the ID"),
     flags: {
       ...WAIT_FLAGS,
       force: { kind: "boolean", brief: "replace the tasks even if nothing has changed", default: false },
@@ -213,7 +224,7 @@ type RollbackFlags = WaitFlags & { readonly to?: number };
 const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
   docs: { brief: "return to the previous version, or to an earlier one" },
   parameters: {
-    positional: oneRef("SERVICE", "name, ID or start of the ID", serviceNames),
+    positional: oneService("SERVICE", "name, ID or start of the ID"),
     flags: {
       ...WAIT_FLAGS,
       to: {
@@ -244,7 +255,7 @@ function parseVersion(text: string): number {
 /** davit service restart SERVICE: replaces all tasks with new ones of the same version, following the update policy. */
 const serviceRestart = buildCommand<WaitFlags, [string], CliContext>({
   docs: { brief: "replace a service's tasks one after the other, following its update_config" },
-  parameters: { positional: oneRef("SERVICE", "name, ID or start of the ID", serviceNames), flags: WAIT_FLAGS },
+  parameters: { positional: oneService("SERVICE", "name, ID or start of the ID"), flags: WAIT_FLAGS },
   async func(flags, ref) {
     const client = await this.client();
     const service = await client("POST /v1/services/{ref}/restart", { ref });
@@ -263,7 +274,7 @@ const serviceExplain = buildCommand<{ readonly json: boolean }, [string], CliCon
       "Shows where the scheduler would place the service's waiting task, or one more task if none is waiting. Eligible nodes are listed first, with the best node at the top. Each node has several scores, in order of importance. Lower is better.",
   },
   parameters: {
-    positional: oneRef("SERVICE", "name, ID or start of the ID", serviceNames),
+    positional: oneService("SERVICE", "name, ID or start of the ID"),
     flags: { json: JSON_FLAG },
   },
   async func({ json }, ref) {
@@ -316,7 +327,7 @@ const serviceMaintenance = buildCommand<Record<never, never>, ["on" | "off", str
       parameters: [
         { parse: parseOnOff, placeholder: "on|off", brief: "on or off", proposeCompletions: () => ["on", "off"] },
         {
-          parse: String,
+          ...SERVICE_PARSER,
           placeholder: "SERVICE",
           brief: "name, ID or start of the ID",
           proposeCompletions: serviceNames,
@@ -346,7 +357,7 @@ type RmFlags = Omit<WaitFlags, "waitMonitor">;
 const serviceRm = buildCommand<RmFlags, string[], CliContext>({
   docs: { brief: "remove services; their volumes stay" },
   parameters: {
-    positional: manyRefs("SERVICE", "names or IDs", serviceNames),
+    positional: manyServices("SERVICE", "names or IDs"),
     flags: { detach: WAIT_FLAGS.detach, timeout: WAIT_FLAGS.timeout },
   },
   async func(flags, ...refs) {

@@ -7,6 +7,7 @@ import type { DavitClient } from "../../client/types.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { CliContext } from "../context.ts";
+import { toFullName } from "../project/short-names.ts";
 import { manyRefs, serviceNames } from "../refs.ts";
 
 type Flags = {
@@ -40,8 +41,9 @@ export const serviceExec = buildCommand<Flags, string[], CliContext>({
 async function exec(this: CliContext, flags: Flags, ref = "", ...argv: string[]): Promise<void> {
   const { tty, interactive, user, workdir } = flags;
   if (tty) requireTerminal(this, ref);
+  const fullRef = await toFullName(this, ref);
   const client = await this.client();
-  const task = await findRunningTask(client, ref);
+  const task = await findRunningTask(client, fullRef);
   const { columns: cols, rows } = this.terminal.size();
   const stream = await client.exec(task.id, {
     argv,

@@ -8,7 +8,7 @@ import type { LogMessage } from "../../contract/tasks.ts";
 import type { DavitClient, LogQuery } from "../../client/types.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { durationMs } from "../durations.ts";
-import { oneRef, serviceNames } from "../refs.ts";
+import { oneService } from "../project/short-names.ts";
 import { sanitize, toSafeJson } from "../render/sanitize.ts";
 import { paintFor } from "../render/color.ts";
 
@@ -50,7 +50,7 @@ export const serviceLogs = buildCommand<LogFlags, [string], CliContext>({
   docs: { brief: "show the logs of a service or a task" },
   parameters: {
     aliases: LOG_ALIASES,
-    positional: oneRef("SERVICE|TASK", "name, ID or start of the ID", serviceNames),
+    positional: oneService("SERVICE|TASK", "name, ID or start of the ID"),
     flags: LOG_FLAGS,
   },
   func: showLogs,

@@ -1,11 +1,19 @@
 // Defines `davit deploy` and the `davit stack` commands.
 
 import { buildCommand } from "@stricli/core";
+import type { ServiceView } from "../../contract/services.ts";
 import type { DeployView } from "../../contract/stacks.ts";
 import type { MapNode } from "../../compose/tree/node.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import type { StackSpec } from "../../core/model/service-spec.ts";
-import { COMPOSE_FLAGS, type ComposeFlags, type ComposeResult, loadCompose, readCompose } from "../compose-files.ts";
+import { isJobMode, type StackSpec } from "../../core/model/service-spec.ts";
+import {
+  COMPOSE_FLAGS,
+  type ComposeFlags,
+  type ComposeResult,
+  createVolumeFinder,
+  loadCompose,
+  readCompose,
+} from "../compose-files.ts";
 import {
   askYesNo,
   type CliContext,
@@ -27,10 +35,17 @@ import {
 } from "../project/project.ts";
 import { manyRefs, oneRef, stackNames } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
-import { printTasks } from "../render/tasks.ts";
+import { formatHostPort, printTasks } from "../render/tasks.ts";
 import { isDetached } from "../poll.ts";
 import { waitForDeletions } from "../volume/commands.ts";
-import { acceptVersion, expectVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
+import {
+  acceptVersion,
+  type AwaitedService,
+  expectVersion,
+  WAIT_FLAGS,
+  type WaitFlags,
+  waitUnlessDetached,
+} from "../wait.ts";
 import { checkDeployArguments, COMPOSE_UP_FLAGS, type ComposeUpFlags, withOnlyServices } from "./deploy-arguments.ts";
 import { withSourceLocations } from "./error-locations.ts";
 import { buildImages, describeUnbuiltImages } from "./build.ts";
@@ -38,12 +53,14 @@ import { readGitSource } from "./git-source.ts";
 import { withoutUnsupportedFields } from "./older-coordinator.ts";
 import { describeExpiry, EXPIRES_FLAG, lifetimeQuery } from "./preview.ts";
 import { readSecrets } from "./secrets.ts";
+import { confirmRemovals } from "./unexpected-removals.ts";
 import { createVolumeWarner } from "./unmounted-volumes.ts";
 
 type DeployFlags = ComposeFlags &
   WaitFlags & {
     readonly build: boolean;
     readonly pull: boolean;
+    readonly forceRecreate: boolean;
     readonly dryRun: boolean;
     readonly json: boolean;
     readonly expires?: string;
@@ -77,18 +94,15 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
         brief: "update the services whose tag has a newer image in its registry",
         default: false,
       },
+      forceRecreate: { kind: "boolean", brief: "also replace the tasks of unchanged services", default: false },
       dryRun: { kind: "boolean", brief: "show the plan, change nothing", default: false },
       json: JSON_FLAG,
     },
   },
   async func(flags, ...names) {
     checkDeployArguments(flags, names);
-    const compose = await readCompose(this, flags, async () => {
-      const client = await this.client();
-      const volumes = await client("GET /v1/volumes");
-      return (name, folder, declaredName) =>
-        volumes.some((volume) => volume.stack === name && (volume.folder === folder || volume.name === declaredName));
-    });
+    const compose = await readCompose(this, { ...flags, targets: names }, createVolumeFinder(this));
+    if (names.length === 0 && !(await confirmRemovals(this, compose, flags))) return;
     const { stack: loadedStack, merged, builds, secrets } = withOnlyServices(compose, names);
     const stack = await buildImages(this, loadedStack, builds, flags);
     const secretValues = await readSecrets(this, secrets);
@@ -114,7 +128,9 @@ export async function deployStack(
     directory,
     isPartial = false,
   }: Pick<ComposeResult, "stack" | "merged" | "directory"> & { readonly isPartial?: boolean },
-  flags: WaitFlags & Pick<DeployFlags, "dryRun" | "json" | "expires"> & Partial<Pick<DeployFlags, "pull">>,
+  flags: WaitFlags &
+    Pick<DeployFlags, "dryRun" | "json" | "expires"> &
+    Partial<Pick<DeployFlags, "pull" | "forceRecreate">>,
 ): Promise<void> {
   const client = await context.client();
   await requireFunctionSupport(client, stack);
@@ -152,8 +168,48 @@ export async function deployStack(
   const awaited = [...services.values()].filter(
     ({ name }) => !isPartial || stack.services.some((one) => one.name === name),
   );
-  await waitUnlessDetached(context, awaited, flags);
-  if (!flags.detach && !isDetached(context)) await warnAboutVolumes();
+  if (flags.forceRecreate === true) awaited.push(...(await restartUnchanged(context, plan, awaited)));
+  await waitForDeployment(context, plan, [...new Map(awaited.map((one) => [one.id, one])).values()], flags);
+  if (flags.detach || isDetached(context)) return;
+  await warnAboutVolumes();
+  for (const line of servicesAfter.flatMap((service) => describePorts(service, plan))) printInfo(context, line);
+}
+
+/** Replaces the tasks that the plan keeps. Jobs are not run. */
+async function restartUnchanged(
+  context: CliContext,
+  { steps }: DeployView,
+  services: readonly AwaitedService[],
+): Promise<readonly AwaitedService[]> {
+  const client = await context.client();
+  const restarted: AwaitedService[] = [];
+  for (const { id, name, expected } of services) {
+    const step = steps.find(({ subject }) => subject.kind === "service" && subject.name === name);
+    if (expected === undefined || isJobMode(expected.mode) || step?.kind === "create" || step?.replacesTasks !== false)
+      continue;
+    restarted.push(expectVersion(await client("POST /v1/services/{ref}/restart", { ref: id })));
+    printInfo(context, `restarting ${name}`);
+  }
+  return restarted;
+}
+
+/** If the deployment changed several services, a failure names the rollback of all of them. */
+function waitForDeployment(
+  context: CliContext,
+  { stack, steps }: DeployView,
+  services: readonly AwaitedService[],
+  flags: WaitFlags,
+): Promise<void> {
+  const updates = steps.filter(({ kind, subject }) => kind === "update" && subject.kind === "service");
+  const rollback = updates.length > 1 ? { rollbackCommand: `davit stack rollback ${stack}` } : {};
+  return waitUnlessDetached(context, services, { ...flags, ...rollback });
+}
+
+/** Says where a new or changed service answers. */
+function describePorts({ name, publishedPorts = [] }: ServiceView, { steps }: DeployView): readonly string[] {
+  const isChanged = steps.some(({ kind, subject }) => kind !== "unchanged" && subject.name === name);
+  if (!isChanged || publishedPorts.length === 0) return [];
+  return [`${name} is published on every node: ${publishedPorts.map(formatHostPort).join(" ")}`];
 }
 
 /**
@@ -200,11 +256,13 @@ const stackLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     if (stacks.length === 0)
       return printResult(this, "there are no stacks yet; create one with davit deploy -f compose.yaml");
     const hasPreviews = stacks.some(({ expiresAt }) => expiresAt !== undefined);
-    const rows = stacks.map(({ name, services, healthy, desired, state, expiresAt = "" }) => [
+    const rows = stacks.map(({ name, services, healthy, desired, state, completed, stopped, expiresAt = "" }) => [
       name,
       String(services),
       `${healthy}/${desired}`,
-      state,
+      [state, ...(completed ? [`(${completed} completed)`] : []), ...(stopped ? [`(${stopped} stopped)`] : [])].join(
+        " ",
+      ),
       ...(hasPreviews ? [expiresAt] : []),
     ]);
     printResult(this, renderTable(["NAME", "SERVICES", "HEALTHY", "STATE", ...(hasPreviews ? ["EXPIRES"] : [])], rows));
@@ -223,7 +281,7 @@ const stackPs = buildCommand<{ readonly all: boolean; readonly json: boolean }, 
     await client("GET /v1/stacks/{name}", { name: stack });
     const tasks = await client("GET /v1/tasks", { stack, all });
     if (json) printJson(this, tasks);
-    else printTasks(this, tasks);
+    else await printTasks(this, tasks);
   },
 });
 
@@ -272,13 +330,24 @@ export async function confirmRemoval(context: CliContext, { yes }: StackRmFlags,
 }
 
 /** Removes a stack, prints the plan, and waits until its services, and with --volumes its data, are gone. */
-export async function removeStack(context: CliContext, stack: string, flags: StackRmFlags): Promise<void> {
+export async function removeStack(
+  context: CliContext,
+  stack: string,
+  flags: StackRmFlags & { readonly dryRun?: boolean },
+  keptVolumes: readonly string[] = [],
+): Promise<void> {
   const client = await context.client();
   const services = await client("GET /v1/services", { stack });
   printCluster(context);
-  const plan = await client("DELETE /v1/stacks/{name}", { name: stack, volumes: flags.volumes });
+  const plan = await client("DELETE /v1/stacks/{name}", {
+    name: stack,
+    volumes: flags.volumes,
+    ...(keptVolumes.length === 0 ? {} : { keepVolumes: keptVolumes.join(",") }),
+    ...(flags.dryRun === true ? { dryRun: true } : {}),
+  });
   printResult(context, renderPlan(plan));
   for (const warning of plan.warnings) printInfo(context, warning);
+  if (flags.dryRun === true) return;
   await waitUnlessDetached(context, services, { ...flags, waitMonitor: false });
   if (flags.volumes && !flags.detach && !isDetached(context))
     await waitForDeletions(context, (deletion) => deletion.stack === stack, flags.timeout);
@@ -320,25 +389,38 @@ const stackRollback = buildCommand<RollbackFlags, [string?], CliContext>({
     const services = await client("GET /v1/services", { stack: name });
     const changed = services.filter((service) => plan.steps.some(({ subject }) => subject.name === service.name));
     await waitUnlessDetached(this, changed.map(expectVersion), flags);
+    printInfo(this, "correct the Compose file too: the next davit deploy applies it again");
   },
 });
 
-type ConfigFlags = ComposeFlags & { readonly json: boolean; readonly explain: boolean };
+type ConfigFlags = ComposeFlags & {
+  readonly json: boolean;
+  readonly explain: boolean;
+  readonly quiet: boolean;
+  readonly services: boolean;
+};
 
 /** davit stack config: prints the merged Compose file with all variables replaced. Needs no coordinator. */
 const stackConfig = buildCommand<ConfigFlags, [], CliContext>({
   docs: { brief: "print the merged Compose configuration, or all errors in it" },
   parameters: {
-    aliases: { f: "file", p: "name" },
+    aliases: { f: "file", p: "name", q: "quiet" },
     flags: {
       ...COMPOSE_FLAGS,
+      quiet: { kind: "boolean", brief: "only check the files", default: false },
+      services: { kind: "boolean", brief: "print only the names of the services", default: false },
       explain: { kind: "boolean", brief: "show where each value comes from", default: false },
       json: { ...JSON_FLAG, brief: "print the specification that davit would deploy, problems and warnings as JSON" },
     },
   },
   async func(flags) {
+    if ([flags.json || flags.explain, flags.quiet, flags.services].filter(Boolean).length > 1)
+      throw new DavitError("invalid_input", "--quiet and --services cannot be combined with other kinds of output");
     if (flags.json) return printConfigAsJson(this, flags);
     const { stack, merged } = await readCompose(this, flags);
+    if (flags.quiet) return;
+    if (flags.services)
+      return stack.services.forEach(({ name }) => printResult(this, name.slice(stack.name.length + 1)));
     const { renderCompose, renderExplained } = await import("../../compose/render.ts");
     const render = flags.explain ? renderExplained : renderCompose;
     this.process.stdout.write(render(merged, stack.name));

@@ -1,7 +1,6 @@
 // Handles the arguments that `davit deploy` shares with `docker compose up`: the names of services, and flags for what
 // davit does anyway. Pure.
 
-import { get } from "../../compose/tree/node.ts";
 import { selectServices, usedSecretNames } from "../../core/commands/stacks/select-services.ts";
 import { closestMatch } from "../../core/model/closest-match.ts";
 import { DavitError } from "../../core/model/errors.ts";
@@ -14,7 +13,12 @@ export const COMPOSE_UP_FLAGS = {
     default: false,
     hidden: true,
   },
-  removeOrphans: { kind: "boolean", brief: "no effect: they are always removed", default: false, hidden: true },
+  removeOrphans: {
+    kind: "boolean",
+    brief: "do not ask before all services of the stack are replaced",
+    default: false,
+    hidden: true,
+  },
   wait: { kind: "boolean", brief: "wait even with --detach", default: false, hidden: true },
 } as const;
 export type ComposeUpFlags = { readonly noDeps: boolean; readonly removeOrphans: boolean; readonly wait: boolean };
@@ -47,15 +51,10 @@ export function withOnlyServices(compose: ComposeResult, names: readonly string[
   };
 }
 
-function fullNameOf({ stack, merged }: ComposeResult, name: string): string {
+function fullNameOf({ stack }: ComposeResult, name: string): string {
   const fullNames = stack.services.map((service) => service.name);
   const fullName = [`${stack.name}_${name}`, name].find((candidate) => fullNames.includes(candidate));
   if (fullName !== undefined) return fullName;
-  const declared = get(merged, "services");
-  if (declared?.kind === "map" && declared.entries.has(name))
-    throw new DavitError("invalid_input", `cannot deploy ${name}: none of its profiles is active`, {
-      hint: "activate one with --profile",
-    });
   const shortNames = fullNames.map((one) => one.slice(stack.name.length + 1));
   const closest = closestMatch(name, shortNames);
   throw new DavitError(

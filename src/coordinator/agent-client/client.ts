@@ -195,9 +195,11 @@ async function withTimeout<Result>(
 
 async function statusError(node: Node, response: IncomingMessage): Promise<DavitError> {
   let message = await readText(node, response);
+  let source = `the agent of ${node.name} answered ${response.statusCode ?? 0}`;
   try {
     const problem = JSON.parse(message) as { message?: string; detail?: string; hint?: string };
     message = problem.detail ?? problem.message ?? message;
+    source = node.name;
     if (response.statusCode === 409)
       return new DavitError("conflict", `${node.name}: ${message.slice(0, 500)}`, {
         ...(problem.hint !== undefined && { hint: problem.hint }),
@@ -207,7 +209,7 @@ async function statusError(node: Node, response: IncomingMessage): Promise<Davit
   }
   return new DavitError(
     response.statusCode === 404 ? "not_found" : "unavailable",
-    `the agent of ${node.name} answered ${response.statusCode ?? 0}: ${message.slice(0, 500)}`,
+    `${source}: ${message.slice(0, 500)}`,
   );
 }
 

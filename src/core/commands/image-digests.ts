@@ -6,7 +6,7 @@ import { isClusterImage, normalizeImageName, shortDigest, splitDigest } from "..
 import type { ServiceVersion } from "../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 import { specHashes } from "../model/spec-hash.ts";
-import type { State } from "../model/world.ts";
+import { type State, versionKey } from "../model/world.ts";
 import { canResize } from "../plan/rollout/resize.ts";
 import { ChangeSet } from "./change-set.ts";
 import type { CommandContext, CommandOutcome } from "./command.ts";
@@ -38,6 +38,15 @@ export function nextImageDigest(
   const refresh = digests?.pull === true || (pullPolicy === "always" && (isForced || !keepsTasks));
   if (!refresh && (keptDigest !== undefined || keepsTasks)) return keptDigest;
   return digests?.digestOf({ image, refresh }, keptDigest) ?? keptDigest;
+}
+
+/** Returns the digest that running tasks have for this tag. Among several, it is that of the newest version. */
+export function runningDigest(state: State, image: string): string | undefined {
+  return [...state.task.values()]
+    .filter(({ id }) => state.taskStatus.get(id)?.state === "running")
+    .flatMap(({ serviceId, specVersion }) => state.serviceVersion.get(versionKey(serviceId, specVersion)) ?? [])
+    .filter(({ spec }) => normalizeImageName(spec.template.container.image) === normalizeImageName(image))
+    .toSorted((a, b) => b.createdAtMs - a.createdAtMs)[0]?.imageDigest;
 }
 
 /**

@@ -5,14 +5,16 @@
 import { DavitError } from "../model/errors.ts";
 import { isFunction } from "../model/function.ts";
 import type { Service } from "../model/records.ts";
-import type { Constraint, ContainerSpec, ServiceSpec } from "../model/service-spec.ts";
+import type { Constraint, ContainerSpec, ServiceSpec, StackSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { FIRST_PROTOCOL_WITH_ONE_OFFS } from "../protocol/agent-features.ts";
 import { ChangeSet } from "./change-set.ts";
+import type { IncomingSecret } from "./checks/check-secrets.ts";
 import { checkService } from "./checks/check-spec.ts";
 import type { Command, CommandOutcome } from "./command.ts";
 import { resolveService } from "./resolve.ts";
 import { serviceEvent } from "./services.ts";
+import { prepareOneOff } from "./stacks/deploy-stack.ts";
 import { currentVersion, versionRecord } from "./versions.ts";
 
 /** Leaves room for the suffix in a service name of 63 characters. */
@@ -23,27 +25,49 @@ export type OneOffOptions = Pick<ContainerSpec, "command" | "entrypoint" | "user
   readonly tty: boolean;
 };
 
-/** Throws `conflict` for a function, and `not_supported` if all agents are too old. */
+/** A stack with one service as the Compose file has it, which may differ from the deployed service. */
+export type OneOffTemplate = { readonly stack: StackSpec; readonly secrets: readonly IncomingSecret[] };
+
+/** Copies a deployed service. Throws `conflict` for a function, and `not_supported` if all agents are too old. */
 export function createOneOff(ref: string, options: OneOffOptions): Command<Service> {
   return (state, context) => {
     const source = resolveService(state, ref);
-    const version = currentVersion(state, source);
-    if (isFunction(version.spec.template.container))
+    return copyService(currentVersion(state, source).spec, source, options)(state, context);
+  };
+}
+
+/** Like `createOneOff`, but the service need not be deployed, and a deployed one is not changed. */
+export function createOneOffFrom({ stack, secrets }: OneOffTemplate, options: OneOffOptions): Command<Service> {
+  return (state, context) => {
+    const prepared = prepareOneOff(stack, secrets)(state, context);
+    const spec = prepared.result;
+    const source = [...state.service.values()].find((one) => one.name === spec.name && one.stack === stack.name);
+    const copy = copyService(spec, source, options)(state, context);
+    return {
+      ...copy,
+      changes: [...prepared.changes, ...copy.changes],
+      preconditions: [...prepared.preconditions, ...copy.preconditions],
+      events: [...prepared.events, ...copy.events],
+    };
+  };
+}
+
+function copyService(original: ServiceSpec, source: Service | undefined, options: OneOffOptions): Command<Service> {
+  return (state, context) => {
+    if (isFunction(original.template.container))
       throw new DavitError(
         "conflict",
-        `cannot run a command for ${source.name}: it is a function, so it has no image`,
-        {
-          hint: "run the function on your machine with davit function dev",
-        },
+        `cannot run a command for ${original.name}: it is a function, so it has no image`,
+        { hint: "run the function on your machine with davit function dev" },
       );
     const id = context.newId<"service">();
-    const name = `${source.name.slice(0, MAX_BASE_NAME_CHARS)}-run-${id.slice(-ID_SUFFIX_CHARS)}`;
-    const spec = oneOffSpec(name, version.spec, options, avoidOldAgents(state, source.name));
-    checkService(`run ${source.name}`, spec, context);
+    const name = `${original.name.slice(0, MAX_BASE_NAME_CHARS)}-run-${id.slice(-ID_SUFFIX_CHARS)}`;
+    const spec = oneOffSpec(name, original, options, avoidOldAgents(state, original.name));
+    checkService(`run ${original.name}`, spec, context);
     const record = {
       id,
       name,
-      ...(source.stack === undefined ? {} : { stack: source.stack }),
+      ...(original.stack === undefined ? {} : { stack: original.stack }),
       createdAtMs: context.nowMs,
       updatedAtMs: context.nowMs,
       mode: spec.mode,
@@ -52,14 +76,16 @@ export function createOneOff(ref: string, options: OneOffOptions): Command<Servi
       isRollback: false,
       changeReason: "created",
       job: { suspended: false, requested: 0 },
-      oneOffOf: source.oneOffOf ?? source.id,
+      oneOffOf: source?.oneOffOf ?? source?.id ?? id,
     };
     const changeSet = new ChangeSet();
     changeSet.create("service", record);
-    // The copy keeps what the version has recorded about its image, so that the same code runs.
-    const { outcome: _outcome, ...recorded } = version;
-    const copy = { ...recorded, ...versionRecord(id, 1, spec, "created", context) };
-    changeSet.change({ op: "put", kind: "serviceVersion", record: copy });
+    // Under the same tag, the container runs the same code as the service's tasks.
+    const deployed = source && currentVersion(state, source);
+    const hasSameImage = deployed?.spec.template.container.image === original.template.container.image;
+    const imageDigest = hasSameImage ? deployed.imageDigest : undefined;
+    const version = { ...versionRecord(id, 1, spec, "created", context), ...(imageDigest && { imageDigest }) };
+    changeSet.change({ op: "put", kind: "serviceVersion", record: version });
     // Arguments may contain passwords, so only the program is recorded.
     const program = options.entrypoint?.[0] ?? options.command?.[0] ?? "the service's command";
     changeSet.event(serviceEvent("service.created", record, `runs ${program} once`));

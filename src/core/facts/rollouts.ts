@@ -144,11 +144,21 @@ export function versionOutcomes(rollout: Rollout, atMs: number, state: State): r
     previousRollout !== undefined &&
     previousRollout.toVersion !== toVersion &&
     (isRollingBack || !isFinalState(previousRollout.state));
-  const reason = isRollingBack ? message : `version ${toVersion} took over from it`;
+  const hasFailed = isSuperseded && isPausedByFailure(previousRollout);
+  const reason = isRollingBack
+    ? message
+    : `${hasFailed ? `${FAILED_UPDATE}; ` : ""}version ${toVersion} took over from it`;
   const supersededChanges = isSuperseded
     ? putOutcome(previousRollout.toVersion, { state: "superseded", message: reason, atMs })
     : [];
   return [...supersededChanges, ...putOutcome(toVersion, { state: rollout.state, message, atMs })];
+}
+
+const FAILED_UPDATE = "its update failed";
+
+/** Whether the update to this version had failed when a later deployment replaced it. */
+export function wasReplacedAfterFailure({ stable, outcome }: ServiceVersion): boolean {
+  return !stable && outcome?.message.startsWith(FAILED_UPDATE) === true;
 }
 
 function isFinalState(state: RolloutState): boolean {

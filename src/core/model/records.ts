@@ -95,7 +95,10 @@ export type Service = {
   readonly runsToCancel?: readonly number[];
   /** Set by `davit stop`. The service has no tasks until it is started, restarted, scaled or deployed. */
   readonly stopped?: true;
-  /** Set for the temporary job of `davit run`: the service that it is a copy of. Lists of services leave it out. */
+  /**
+   * Set for the temporary job of `davit run`: the service that it is a copy of, or its own ID if that service is not
+   * deployed. Lists of services leave it out.
+   */
   readonly oneOffOf?: ServiceId;
   /** The reason for the last change, shown in updateStatus. */
   readonly changeReason: string;

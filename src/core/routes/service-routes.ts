@@ -120,9 +120,11 @@ function policyRulesOf(state: State, policy: readonly AllowedCaller[]): readonly
   const oneOffs = [...state.service.values()].filter(({ oneOffOf }) => oneOffOf !== undefined);
   return policy.flatMap(({ from, ports }) => {
     const id = byName.get(from);
-    if (id === undefined) return [];
-    const oneOffIds = oneOffs.filter(({ oneOffOf }) => oneOffOf === id).map((oneOff) => oneOff.id);
-    return [id, ...oneOffIds].map((callerId) => ({ from: callerId, ports }));
+    // The one-off of a service that is not deployed refers to itself, so only its name shows the service.
+    const oneOffIds = oneOffs
+      .filter((one) => (one.oneOffOf === one.id ? one.name.replace(/-run-\w+$/, "") === from : one.oneOffOf === id))
+      .map((oneOff) => oneOff.id);
+    return [...(id === undefined ? [] : [id]), ...oneOffIds].map((callerId) => ({ from: callerId, ports }));
   });
 }
 

@@ -117,7 +117,7 @@ test("when an agent rejects a host command, the error includes the command, the 
   status = 429;
   await expect(createAgentShell(client, node).exec(["true"])).rejects.toMatchObject({
     code: "unavailable",
-    message: "cannot run true on n1: the agent of n1 answered 429: no way",
+    message: "cannot run true on n1: n1: no way",
   });
 });
 

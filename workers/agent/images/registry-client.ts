@@ -40,11 +40,17 @@ export async function resolveDigest(
       const send = await createSender(endpoint, settings, signal);
       return { digest: await requestDigest(send, endpoint, image, endpoint.isMirror ? undefined : login) };
     } catch (error) {
-      const cause = signal.aborted ? `no answer within ${LOOKUP_TIMEOUT_MS / 1_000} s` : reasonOf(error);
+      const cause = signal.aborted ? `no answer within ${LOOKUP_TIMEOUT_MS / 1_000} s` : describeFailure(error);
       reason = `${new URL(endpoint.url).host}: ${cause}`;
     }
   }
   return { reason };
+}
+
+/** Replaces the runtime's text for a refused connection, which asks about "the computer" without naming it. */
+function describeFailure(error: unknown): string {
+  const reason = reasonOf(error);
+  return reason.includes("Unable to connect") ? "the node cannot connect to it" : reason;
 }
 
 /** Returns the endpoints in the order in which Docker tries them. */

@@ -6,6 +6,12 @@ import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { AgentCheck, ListenProbe, PlanInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
 /**
+ * How long to wait if the container listens on only some of its ports, or if the ports are only declared. Some programs
+ * use fewer ports than are published, and many images declare ports for several programs.
+ */
+export const PARTIAL_LISTEN_GRACE_MS = 10_000;
+
+/**
  * The timing of listen probes. They are cheap, so they run often at first and then once a second, until the task
  * listens or its time limit has passed (tasks/probe-listening.ts).
  */
@@ -110,7 +116,8 @@ function healthFromListening(
     return verdict.answer === "" ? { kind: "healthy" } : { kind: "healthy", warning: verdict.answer };
   // After an agent restart, a task that was already ready is probed again. It needs no wait reason.
   if (run.status.healthy === true) return { kind: "pending" };
-  return { kind: "pending", reason: `waits until it listens on ${formatPorts(awaitedPorts(probe))}` };
+  const limit = probe.called.length === 0 ? `, for up to ${PARTIAL_LISTEN_GRACE_MS / 1_000} s` : "";
+  return { kind: "pending", reason: `waits until it listens on ${formatPorts(awaitedPorts(probe))}${limit}` };
 }
 
 function healthFromUptime(input: PlanInput, assignment: TaskAssignment, run: TaskRun): Health {

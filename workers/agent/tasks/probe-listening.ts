@@ -2,15 +2,10 @@
 // kernel's socket table instead of connecting, because the program might count or log a connection.
 
 import { isLoopback, type ListeningSocket, readListenersOfProcess } from "../host/listening.ts";
-import { awaitedPorts, formatPorts } from "../plan/health.ts";
+import { awaitedPorts, formatPorts, PARTIAL_LISTEN_GRACE_MS } from "../plan/health.ts";
 import type { ListenProbe } from "../plan/types.ts";
 import type { ProbeResult } from "./prober.ts";
 
-/**
- * How long to wait if the container listens on only some of its ports, or if the ports are only declared. Some programs
- * use fewer ports than are published, and many images declare ports for several programs.
- */
-const PARTIAL_LISTEN_GRACE_MS = 10_000;
 /**
  * How long to wait if none of the published ports is reachable. Such a task cannot serve clients, so the longer wait
  * gives the user time to see the reason.

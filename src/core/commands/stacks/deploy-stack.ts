@@ -80,6 +80,33 @@ export function deployPartOfStack(desired: StackSpec, secrets: readonly Incoming
   };
 }
 
+/**
+ * Checks the only service of `desired`, and stores what a one-off container of it needs. Networks, volumes and secrets
+ * that exist stay as they are, because deployed services use them. Throws like `deployStack`.
+ */
+export function prepareOneOff(desired: StackSpec, secrets: readonly IncomingSecret[]): Command<ServiceSpec> {
+  return (state, context) => {
+    const spec = resolveStack(state, desired, secrets, context);
+    const [service, ...others] = spec.services;
+    if (service === undefined || others.length > 0)
+      throw new DavitError("invalid_input", "cannot run a container: the specification needs exactly one service");
+    const otherServices = [...state.service.values()]
+      .filter(({ stack, name }) => stack === spec.name && name !== service.name)
+      .map((other) => specOf(state, other));
+    checkPartOfStack(spec, otherServices, specsOutside(state, spec.name), context);
+    const deploy = beginDeployment(state, context, spec, [], new Set());
+    for (const { value } of secrets)
+      if (!state.secretValue.has(value.id)) deploy.changeSet.change({ op: "put", kind: "secretValue", record: value });
+    // For a record that exists, this only checks that the stack may use it. Its changes are dropped.
+    const checkOnly = { ...deploy, changeSet: new ChangeSet() };
+    const targetFor = (records: Iterable<{ readonly name: string }>, name: string): DeployContext =>
+      [...records].some((record) => record.name === name) ? checkOnly : deploy;
+    for (const network of spec.networks) deployNetwork(targetFor(state.network.values(), network.name), network);
+    for (const volume of spec.volumes) deployVolume(targetFor(state.volume.values(), volume.name), volume);
+    return deploy.changeSet.finish(service);
+  };
+}
+
 /** Like `checkStack`, but the services that these depend on need not be deployed yet. */
 function checkPartOfStack(
   spec: StackSpec,
@@ -103,7 +130,10 @@ function missingDependencyWarnings(services: readonly ServiceSpec[], deployed: r
   return services.flatMap(({ name, dependsOn = [] }) =>
     dependsOn
       .filter(({ service }) => !deployed.some((other) => other.name === service))
-      .map(({ service }) => `${name} depends on ${service}, which is not deployed`),
+      .map(
+        ({ service }) =>
+          `${name} depends on ${service}, which is not deployed; davit deploy without names deploys both`,
+      ),
   );
 }
 
@@ -145,11 +175,12 @@ function beginDeployment(
 
 /**
  * Removes a stack's services and networks. With `volumes`, also removes its volumes and their data on every node.
- * "unshared" keeps the volumes that are external or that another stack mounts.
+ * "unshared" keeps the volumes that are external or that another stack mounts. `keptVolumes` stay in any case.
  */
 export function removeStack(input: {
   readonly name: string;
   readonly volumes: boolean | "unshared";
+  readonly keptVolumes?: readonly string[];
 }): Command<DeployResult> {
   return (state, context) => {
     const deploy: DeployContext = {
@@ -166,9 +197,11 @@ export function removeStack(input: {
     removeServices(deploy, new Set());
     removeNetworks(deploy, new Set());
     const volumes = [...state.volume.values()].filter((volume) => volume.stack === input.name);
-    const removedVolumes = volumes.filter((volume) =>
-      input.volumes === "unshared" ? !volume.external && otherUserOf(deploy, volume) === undefined : input.volumes,
-    );
+    const removedVolumes = volumes
+      .filter(({ name }) => !input.keptVolumes?.includes(name))
+      .filter((volume) =>
+        input.volumes === "unshared" ? !volume.external && otherUserOf(deploy, volume) === undefined : input.volumes,
+      );
     const keptNames = volumes.filter((volume) => !removedVolumes.includes(volume)).map(({ name }) => name);
     deploySecrets(deploy, [], [], removedVolumes);
     const stackExists = deploy.steps.length > 0 || (input.volumes !== false && volumes.length > 0);

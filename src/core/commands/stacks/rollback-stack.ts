@@ -2,11 +2,13 @@
 // version, in one commit. The versions of one deployment are recognised by their common creation time. Pure.
 
 import type { DeployStepView } from "../../../contract/stacks.ts";
+import { wasReplacedAfterFailure } from "../../facts/rollouts.ts";
 import { DavitError } from "../../model/errors.ts";
-import type { Service } from "../../model/records.ts";
+import type { Service, ServiceVersion } from "../../model/records.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { ChangeSet } from "../change-set.ts";
 import type { Command } from "../command.ts";
+import { describeDigestChange } from "../image-digests.ts";
 import { applyRollback, restartDependents } from "../services.ts";
 import { currentVersion, versionsOf } from "../versions.ts";
 import type { DeployResult } from "./deploy-stack.ts";
@@ -22,7 +24,10 @@ export function rollbackStack(name: string): Command<DeployResult> {
     const warnings: string[] = [];
     const reverted: Service[] = [];
     for (const service of deployed) {
-      const target = state.serviceVersion.get(versionKey(service.id, service.previousVersion ?? 0));
+      const previous = state.serviceVersion.get(versionKey(service.id, service.previousVersion ?? 0));
+      const target = previous && wasReplacedAfterFailure(previous) ? lastWorkingVersion(state, previous) : previous;
+      if (target !== previous)
+        warnings.push(`version ${previous?.version} of ${service.name} is skipped, because it failed`);
       if (target === undefined) {
         warnings.push(`${service.name} stays, because it has no previous version`);
         continue;
@@ -34,6 +39,7 @@ export function rollbackStack(name: string): Command<DeployResult> {
         subject: { kind: "service", name: service.name },
         description: joinDifferences([
           `version ${service.version} → ${target.version}`,
+          ...describeDigestChange(current, target),
           ...describeSpecChange(current.spec, target.spec),
         ]),
         eventType: "service.rolled_back",
@@ -44,6 +50,10 @@ export function rollbackStack(name: string): Command<DeployResult> {
     restartDependents(state, changeSet, reverted, context);
     return changeSet.finish({ stack: name, steps, warnings });
   };
+}
+
+function lastWorkingVersion(state: State, failed: ServiceVersion): ServiceVersion | undefined {
+  return versionsOf(state, failed.serviceId).findLast(({ version, stable }) => stable && version < failed.version);
 }
 
 /** Returns the services whose current version was created by the stack's last deployment. */
@@ -58,7 +68,7 @@ function servicesWithLastDeployment(state: State, stack: string): readonly Servi
 }
 
 function nothingToRollBack(stack: string): DavitError {
-  const reason = "its last deployment is already rolled back, or only created services";
+  const reason = "its last deployment is already rolled back, or has no working version before it";
   return new DavitError("conflict", `cannot roll back ${stack}: ${reason}`, {
     hint: "davit rollout history SERVICE lists a service's versions, and davit service rollback SERVICE --to N returns to one",
   });

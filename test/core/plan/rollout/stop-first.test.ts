@@ -86,7 +86,7 @@ describe("updates of a task that writes to a volume", () => {
     world.deploy("store", one, template({ image: "store:v1", volume: "data" }));
     world.planUntilIdle();
     const [next] = world.live("store");
-    expect(next).toMatchObject({ specVersion: 3, waitReason: "store.1 on n1 stops first", waitsFor: "task" });
+    expect(next).toMatchObject({ specVersion: 3, waitReason: "the old store.1 on n1 stops first", waitsFor: "task" });
     expect(next?.nodeId).toBeUndefined();
     world.run(12_000);
     expect(world.running("store").map((task) => task.specVersion)).toEqual([3]);
@@ -124,7 +124,7 @@ describe("updates of a task that writes to a volume", () => {
     world.deploy("store", one, template({ image: "store:v3", volume: "data" }));
     world.planUntilIdle();
     const next = world.live("store").find(({ specVersion }) => specVersion === 3);
-    expect(next).toMatchObject({ replaces: first?.id, waitReason: "store.1 on n1 stops first" });
+    expect(next).toMatchObject({ replaces: first?.id, waitReason: "the old store.1 on n1 stops first" });
     expect(next?.nodeId).toBeUndefined();
     world.run(12_000);
     expect(world.running("store").map((task) => task.specVersion)).toEqual([3]);

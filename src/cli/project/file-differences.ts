@@ -1,0 +1,56 @@
+// Compares the deployed stack with the folder's Compose file, for `davit down` and `davit restart`.
+
+import type { ServiceView } from "../../contract/services.ts";
+import type { VolumeView } from "../../contract/volumes.ts";
+import { mountedConfigs } from "../../core/assignments/assignments.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import type { StackSpec } from "../../core/model/service-spec.ts";
+import { createVolumeFinder, hasComposeFile, loadCompose } from "../compose-files.ts";
+import type { CliContext } from "../context.ts";
+import { type ProjectFlags, toComposeFlags } from "./project.ts";
+
+/**
+ * Returns the names of the volumes that the Compose file does not have. They may hold the data of another project with
+ * the same name. Without a file it returns none. Throws `invalid_input` if the file has errors.
+ */
+export async function findUndeclaredVolumes(
+  context: CliContext,
+  flags: ProjectFlags,
+  volumes: readonly VolumeView[],
+): Promise<readonly string[]> {
+  if (volumes.length === 0 || !(await hasComposeFile(context, flags))) return [];
+  const stack = await loadAllProfiles(context, flags);
+  if (stack === undefined)
+    throw new DavitError("invalid_input", "cannot tell which volumes to delete: the Compose file has errors", {
+      hint: `davit stack config --profile '*' shows them. To delete all volumes of the stack: davit stack rm --volumes ${volumes[0]?.stack}`,
+    });
+  const isDeclared = ({ name, folder, replica }: VolumeView): boolean => {
+    const declaredName = replica === undefined ? name : name.replace(/\.\d+$/, "");
+    return stack.volumes.some((one) =>
+      folder === undefined ? one.name === declaredName : one.folder?.path === folder,
+    );
+  };
+  return volumes.filter((volume) => !isDeclared(volume)).map(({ name }) => name);
+}
+
+/** Returns the names of the services whose mounted files differ from those on this machine. */
+export async function findChangedConfigs(
+  context: CliContext,
+  flags: ProjectFlags,
+  services: readonly ServiceView[],
+): Promise<readonly string[]> {
+  const stack = (await hasComposeFile(context, flags)) ? await loadAllProfiles(context, flags) : undefined;
+  const client = await context.client();
+  const changed: string[] = [];
+  for (const { name, template } of stack?.services ?? []) {
+    const localIds = mountedConfigs([template]);
+    if (localIds.size === 0 || !services.some((service) => service.name === name)) continue;
+    const deployedIds = mountedConfigs([(await client("GET /v1/services/{ref}", { ref: name })).spec.template]);
+    if ([...localIds].some((id) => !deployedIds.has(id))) changed.push(name);
+  }
+  return changed;
+}
+
+async function loadAllProfiles(context: CliContext, flags: ProjectFlags): Promise<StackSpec | undefined> {
+  return (await loadCompose(context, { ...toComposeFlags(flags), profile: ["*"] }, createVolumeFinder(context))).stack;
+}

@@ -1,0 +1,61 @@
+// Decides what `davit run` starts. As in Docker Compose, it is the service as the Compose file has it now, so that a
+// migration can run before its deployment. Without a file, or with --deployed, it is the deployed service.
+
+import { DavitError } from "../../core/model/errors.ts";
+import { shortReference } from "../../core/model/image.ts";
+import { createVolumeFinder, hasComposeFile, readCompose } from "../compose-files.ts";
+import { type CliContext, printInfo } from "../context.ts";
+import { buildImages } from "../stack/build.ts";
+import { withOnlyServices } from "../stack/deploy-arguments.ts";
+import { withSourceLocations } from "../stack/error-locations.ts";
+import { readSecrets } from "../stack/secrets.ts";
+import { findProject, findService, findServices, type ProjectFlags, toComposeFlags } from "./project.ts";
+
+export type RunSourceFlags = ProjectFlags & {
+  readonly deployed: boolean;
+  readonly build: boolean;
+  readonly profile?: readonly string[];
+};
+
+/** `name` is the full name of the service. `template` is absent for the deployed service. */
+type RunSource = { readonly name: string; readonly template?: string };
+
+export async function findRunSource(context: CliContext, flags: RunSourceFlags, name: string): Promise<RunSource> {
+  const stack = await findProject(context, flags);
+  const usesFile = !flags.deployed && !name.startsWith(`${stack}_`) && (await hasComposeFile(context, flags));
+  const fromFile = usesFile ? await sendFileService(context, flags, name) : undefined;
+  if (fromFile !== undefined) return fromFile;
+  const service = await findService(context, flags, name);
+  if (flags.build)
+    throw new DavitError("invalid_input", `--build does not apply to the deployed service ${service.name}`, {
+      hint: "run the command in the project's folder, with the service's name in the Compose file and without --deployed",
+    });
+  return { name: service.name };
+}
+
+/** Returns undefined if the Compose file has no such service. */
+async function sendFileService(
+  context: CliContext,
+  flags: RunSourceFlags,
+  key: string,
+): Promise<RunSource | undefined> {
+  const compose = await readCompose(context, { ...toComposeFlags(flags), targets: [key] }, createVolumeFinder(context));
+  const name = `${compose.stack.name}_${key}`;
+  if (!compose.stack.services.some((service) => service.name === name)) return undefined;
+  const deployedImage = (await findServices(context, flags, [])).find((service) => service.name === name)?.image;
+  const selected = withOnlyServices(compose, [key]);
+  const stack = await buildImages(context, selected.stack, selected.builds, { build: flags.build, dryRun: false });
+  const body = { ...stack, secrets: await readSecrets(context, selected.secrets) };
+  const client = await context.client();
+  const { id } = await client("POST /v1/stacks/{name}/run-templates", { name: stack.name, body }).catch(
+    (error: unknown) => Promise.reject(withSourceLocations(error, stack.name, compose.merged)),
+  );
+  const image = stack.services[0]?.template.container.image ?? "";
+  if (deployedImage !== undefined && selected.builds.length === 0 && tagOf(deployedImage) !== tagOf(image))
+    printInfo(context, `runs ${tagOf(image)} from the Compose file; ${name} is deployed with ${tagOf(deployedImage)}`);
+  return { name, template: id };
+}
+
+function tagOf(image: string): string {
+  return shortReference(image).split("@")[0] ?? image;
+}

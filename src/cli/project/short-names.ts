@@ -1,0 +1,40 @@
+// Lets commands such as `davit service scale` and `davit job run` take the short names of the folder's Compose file.
+
+import { findStackWithService } from "../compose-files.ts";
+import type { CliContext } from "../context.ts";
+import { manyRefs, oneRef, serviceNames } from "../refs.ts";
+
+/**
+ * Turns `web` into `shop_web`, and the task `web.2` into `shop_web.2`. Other text is returned unchanged, and so is the
+ * exact name of a service outside a stack.
+ */
+export async function toFullName(context: CliContext, ref: string): Promise<string> {
+  // These commands do not need the Compose file, so an error in it must not stop them.
+  const findStack = (key: string) => findStackWithService(context, key).catch(() => undefined);
+  const stack =
+    (await findStack(ref)) ?? (ref.includes(".") ? await findStack(ref.replace(/\.[^.]*$/, "")) : undefined);
+  if (stack === undefined) return ref;
+  // The command's own request reports a coordinator that cannot be reached, with the right exit code.
+  const services = await context
+    .client()
+    .then((client) => client("GET /v1/services"))
+    .catch(() => []);
+  return services.some(({ name }) => name === ref) ? ref : `${stack}_${ref}`;
+}
+
+function parseServiceName(this: CliContext, text: string): Promise<string> {
+  return toFullName(this, text);
+}
+
+/** The part of a positional argument that resolves short names. */
+export const SERVICE_PARSER = { parse: parseServiceName } as const;
+
+export function oneService(placeholder: string, brief: string, completer = serviceNames) {
+  const [parameter] = oneRef(placeholder, brief, completer).parameters;
+  return { kind: "tuple", parameters: [{ ...parameter, ...SERVICE_PARSER }] } as const;
+}
+
+export function manyServices(placeholder: string, brief: string) {
+  const refs = manyRefs(placeholder, brief, serviceNames);
+  return { ...refs, parameter: { ...refs.parameter, ...SERVICE_PARSER } } as const;
+}
