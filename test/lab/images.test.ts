@@ -1,24 +1,29 @@
 // Tests image distribution without a registry on real hosts. n1 runs Docker 20.10, n2 a newer Docker, and n3 the newer
 // Docker with containerd's image store. The user's Docker engine runs on a host outside the cluster.
 
-import { mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { parse } from "yaml";
 import type { PushedImage } from "../../src/cli/image/upload.ts";
 import type { ImageView } from "../../src/contract/images.ts";
-import { type Cluster, startCluster, waitUntil } from "./cluster.ts";
+import type { TokenCreated } from "../../src/contract/access.ts";
+import { BINARY, type Cluster, startCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
+import { mustRun } from "./run-command.ts";
 import { fetchTaskPage, LabStack } from "./stack.ts";
 
 const lab = testLab();
 const USER = "n4";
+/** Labs run side by side, so each listens on its own address. */
+const API = `${lab.gateway}:7373`;
 const LAYER_BYTES = 2_000_000;
 let cluster: Cluster;
 let shop: LabStack;
 let folder: string;
 
 beforeAll(async () => {
-  cluster = await startCluster({ lab, nodes: 3, newer: 2 });
+  cluster = await startCluster({ lab, nodes: 3, newer: 2, up: ["--listen", API] });
   shop = new LabStack(cluster, "shop");
   await lab.add(USER, "ready");
   await lab.on(
@@ -138,6 +143,90 @@ test("an image push resumes automatically after the coordinator is killed in the
   expect((await pushing).sentBytes).toBeLessThan(largeBytes * 1.4);
   await davit(["service", "update", "shop_web", "--image", "large"]);
   expect(await versions()).toEqual(["large", "large", "large"]);
+});
+
+test("a tag that moves in the registry changes the code only with --pull, and a rollback brings the old code back", async () => {
+  const blog = new LabStack(cluster, "blog");
+  const files = join(cluster.coordinator.dataDir, "moving");
+  mkdirSync(files);
+  await mustRun(["sh", "-c", 'cp "$(command -v busybox)" busybox'], { cwd: files });
+  const pushTag = (code: string) => lab.pushImage("web:moving", files, ["/busybox", "sleep", "999"], [`CODE=${code}`]);
+  const codeOf = async (command: string) => await davit([command, "blog_web", "/busybox", "sh", "-c", "echo $CODE"]);
+  const web = {
+    image: blog.image("moving"),
+    stop_signal: "SIGKILL",
+    healthcheck: { test: ["CMD", "/busybox", "true"], interval: "1s" },
+  };
+  await pushTag("old");
+  await blog.mustDeploy({ web });
+  await pushTag("new");
+  expect(await davit(["image", "outdated"])).toContain("blog_web");
+  expect((await blog.deploy({ web })).stdout).toContain("nothing to change");
+  expect(await blog.deploy({ web }, ["--pull"])).toMatchObject({ exitCode: 0 });
+  expect(await codeOf("exec")).toBe("new");
+  await davit(["stack", "rollback", "blog"]);
+  expect([await codeOf("exec"), await codeOf("run")]).toEqual(["old", "old"]);
+  await blog.remove();
+});
+
+/** Returns the scripts of both recipes in the manual, for the deployment, the preview and its removal. */
+function readRecipes(): Readonly<Record<"deploy" | "preview" | "remove", string>>[] {
+  const manual = readFileSync(join(import.meta.dirname, "../../docs/ci.md"), "utf8");
+  const [github = "", gitlab = ""] = [...manual.matchAll(/```yaml\n(.*?)```/gs)].map(([, text]) => text);
+  const { steps } = (parse(github) as { jobs: { deploy: { steps: { if?: string; run?: string }[] } } }).jobs.deploy;
+  // GitHub's runner adds the lines of $GITHUB_PATH to the PATH of later steps.
+  const onGitHub = (condition: string) =>
+    steps
+      .filter((step) => step.run !== undefined && (step.if?.endsWith(condition) ?? true))
+      .map(({ run }) => `${run}\n[ ! -s "$GITHUB_PATH" ] || PATH=$(tail -1 "$GITHUB_PATH"):$PATH`)
+      .join("\n");
+  const jobs = parse(gitlab) as Record<string, { before_script?: string[]; script?: string[] }>;
+  const onGitLab = (job: string) =>
+    [...(jobs["default"]?.before_script ?? []), ...(jobs[job]?.script ?? expect.fail(`no job ${job}`))].join("\n");
+  return [
+    { deploy: onGitHub("== 'push'"), preview: onGitHub("!= 'closed'"), remove: onGitHub("== 'closed'") },
+    { deploy: onGitLab("deploy"), preview: onGitLab("preview"), remove: onGitLab("remove-preview") },
+  ];
+}
+
+test("the manual's CI recipes deploy a commit, create a preview and remove it, with a token", async () => {
+  const create = ["token", "create", "ci", "--role", "deployer", "--expires", "365d"];
+  const { token } = await cluster.coordinator.json<TokenCreated>(create);
+  const git = (line: string) =>
+    mustRun(["git", "-c", "user.name=Ann", "-c", "user.email=ann@example.com", ...line.split(" ")], { cwd: folder });
+  writeFileSync(join(folder, "compose.yaml"), "services: {web: {build: .}}");
+  await shop.remove();
+  for (const line of ["init -q", "add ."]) await git(line);
+  for (const [index, recipe] of readRecipes().entries()) {
+    const home = join(cluster.coordinator.dataDir, `runner${index}`);
+    mkdirSync(home);
+    const runner = {
+      HOME: home,
+      RUNNER_TEMP: home,
+      GITHUB_PATH: join(home, "path"),
+      REQUEST: "7",
+      CI_MERGE_REQUEST_IID: "7",
+    };
+    const access = { DAVIT_HOST: `http://${API}`, DAVIT_TOKEN: token, DAVIT_DOWNLOAD: `file://${BINARY}` };
+    const env = { ...runner, ...access, ENGINE: USER, PATH: `${folder}:${process.env["PATH"]}` };
+    const run = (script: string) => mustRun(["bash", "-ec", script], { cwd: folder, env });
+    await edit(`ci${index}`, 1_000);
+    await git(`commit -q --allow-empty -m release${index}`);
+    await run(recipe.deploy);
+    expect(await versions()).toEqual([`ci${index}`]);
+    expect(await davit(["rollout", "history", "web"])).toContain(`${(await git("rev-parse HEAD")).slice(0, 7)} Ann`);
+    await run(recipe.preview);
+    expect(await davit(["stack", "ls"])).toMatch(/shop-pr7 +1 +1\/1 +healthy +20\d\d-/);
+    await run(recipe.remove);
+    expect(await davit(["stack", "ls"])).not.toContain("shop-pr7");
+    await run(recipe.remove);
+  }
+});
+
+test("run --build runs the new code before it is deployed", async () => {
+  await edit("next", 1_000);
+  expect(await davit(["run", "--build", "web", "sh", "-c", "echo $WEB_VERSION"])).toBe("next");
+  expect(await versions()).toEqual(["ci1"]);
 });
 
 test("removing unused images deletes them from the coordinator and all nodes", async () => {
