@@ -180,7 +180,7 @@ describe("readiness of a task without a health check", () => {
     world.probes.set(taskId(1), { ok: false, answer: "", graceMs: 10_000 });
     await world.assign(taskAssignmentOf(1, awaitingPorts({ called: [] })));
     await world.clock.advance(9_000);
-    expect(world.status(1)).toMatchObject({ reason: "waits until it listens on port 6379" });
+    expect(world.status(1)).toMatchObject({ reason: "waits until it listens on port 6379, for up to 10 s" });
     await world.clock.advance(2_500);
     expect(world.status(1)).toMatchObject({ healthy: true, reason: "" });
     world.engine.declaredPorts.clear();

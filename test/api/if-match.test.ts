@@ -103,6 +103,7 @@ describe("If-Match", () => {
     ).toEqual([
       "abandonRemovedNode",
       "addImage",
+      "addOneOffTemplate",
       "checkNode",
       "createToken",
       "findMissingBlobs",
