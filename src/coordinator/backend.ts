@@ -13,7 +13,7 @@ import type { Node, Task, Volume } from "../core/model/records.ts";
 import type { JoinProgress } from "../contract/nodes.ts";
 import type { State, World } from "../core/model/world.ts";
 import type { ExecQuery, LogQuery } from "../core/protocol/agent-api.ts";
-import { engineCondition } from "../core/facts/nodes.ts";
+import { engineCondition, nodesAtSameAddress } from "../core/facts/nodes.ts";
 import { hasReleasedResources, isCompleted } from "../core/facts/tasks.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { NextRunTime } from "../core/model/job.ts";
@@ -271,7 +271,7 @@ async function drainAndRemoveNode(
   options: { readonly force: boolean; readonly volumes: boolean },
   report: (progress: JoinProgress) => void,
 ): Promise<void> {
-  const { queue, clock } = input;
+  const { queue } = input;
   const node = nodeOf(input, id);
   // Dry run: reject an impossible removal before the host is changed.
   removeNode(id)(queue.state, context());
@@ -279,14 +279,7 @@ async function drainAndRemoveNode(
   await queue.commit((state) => updateNode({ ref: id, patch: { availability: "drain" } })(state, context()));
   try {
     if (!options.force) await waitForDrain(input, node, report);
-    const mode = options.volumes ? "with-volumes" : "keep-volumes";
-    const deletedVolumes = await removeHost({
-      shell: await input.shell(node),
-      mode,
-      nowMs: () => clock.bootMs(),
-      report,
-    });
-    removal = { isCleaned: true, deleted: new Set(deletedVolumes) };
+    removal = await cleanHost(input, node, options.volumes, report);
   } catch (error) {
     if (!options.force) throw error;
     const message = `${node.name} was not cleaned; davit tries again when the host answers: ${reasonOf(error)}`;
@@ -298,6 +291,28 @@ async function drainAndRemoveNode(
   const isJoinRunning = node.jump.length > 0 && input.joins.inProgress().length > 0;
   for (const text of await releaseJumpHosts(input.links, queue.state, node, isJoinRunning))
     report({ step: "hop", state: "done", message: text, elapsedMs: 0 });
+}
+
+/** Uninstalls davit from the node's host, unless a node that joined later has its address. */
+async function cleanHost(
+  input: BackendInput,
+  node: Node,
+  deletesVolumes: boolean,
+  report: (progress: JoinProgress) => void,
+): Promise<NodeRemoval> {
+  const successor = nodesAtSameAddress(input.queue.state, node).find(({ joinedAtMs }) => joinedAtMs > node.joinedAtMs);
+  if (successor !== undefined) {
+    const message = `the host at its address is node ${successor.name} now, so davit uninstalls nothing there`;
+    report({ step: "remove", state: "skipped", message, elapsedMs: 0 });
+    return { isCleaned: true, deleted: new Set() };
+  }
+  const deletedVolumes = await removeHost({
+    shell: await input.shell(node),
+    mode: deletesVolumes ? "with-volumes" : "keep-volumes",
+    nowMs: () => input.clock.bootMs(),
+    report,
+  });
+  return { isCleaned: true, deleted: new Set(deletedVolumes) };
 }
 
 /** Describes the volumes whose data remains on a removed host, and the services that wait for that data. */

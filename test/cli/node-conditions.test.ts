@@ -43,3 +43,16 @@ test("no list calls a task healthy whose node is silent while failover is suspen
     expect(list.stdout).toContain("0/1");
   }
 });
+
+test("node rm leaves no cleanup pending if the host has joined again as another node", async () => {
+  const { backend, client } = await serve();
+  const [oldId, newId] = [backend.model.node("n1"), backend.model.node("n1-2")];
+  const { state } = backend.model;
+  const { address, joinedAtMs } = state.node.get(oldId) ?? expect.fail("n1 exists");
+  const successor = state.node.get(newId) ?? expect.fail("n1-2 exists");
+  applyChange(state, { op: "put", kind: "node", record: { ...successor, address, joinedAtMs: joinedAtMs + 1 } });
+  const cli = new Harness({ client });
+  expect(await cli.run("node", "rm", "--force", "n1"), cli.stderr).toBe(0);
+  expect(cli.stderr).toContain("is node n1-2 now");
+  expect([...backend.model.state.removedNode.values()].filter(({ cleanup }) => cleanup !== undefined)).toEqual([]);
+});

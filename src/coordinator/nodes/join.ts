@@ -12,6 +12,7 @@ import {
   type RecoveredData,
 } from "../../core/commands/volumes/node-data.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
+import { nodesAtSameAddress } from "../../core/facts/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { asId, ID_BYTES, idFromBytes, type NodeId } from "../../core/model/ids.ts";
 import { type AuditDraft, DEFAULT_MESH_PORT, type Node } from "../../core/model/records.ts";
@@ -334,11 +335,11 @@ function memberAtAddress(state: State, { host, port }: JoinRequest, error: unkno
 }
 
 /** Describes the older nodes that have the address of a node that has just joined. */
-export function describeReplacedNodes({ node: nodes }: State, id: NodeId): readonly string[] {
-  const joined = nodes.get(id);
-  return [...nodes.values()]
-    .filter((node) => node.id !== id && deepEqual([node.address, node.jump], [joined?.address, joined?.jump]))
-    .map(({ name }) => `${name} had this address before. If this host replaces it, run davit node rm --force ${name}`);
+export function describeReplacedNodes(state: State, id: NodeId): readonly string[] {
+  const joined = state.node.get(id);
+  return (joined === undefined ? [] : nodesAtSameAddress(state, joined)).map(
+    ({ name }) => `${name} had this address before. If this host replaces it, run davit node rm --force ${name}`,
+  );
 }
 
 const NO_RECOVERED_DATA: RecoveredData = { changes: [], found: [], missing: [] };

@@ -1,6 +1,7 @@
 // Determines which nodes are lost and which still use old routes (the network configuration). The planner stops a task
 // or reuses an address only after the nodes have applied the new routes. Pure.
 
+import { deepEqual } from "../model/canonical.ts";
 import { asId, type NodeId } from "../model/ids.ts";
 import { invariant } from "../model/invariant.ts";
 import type { NodeCondition } from "../model/node-conditions.ts";
@@ -57,4 +58,11 @@ export function clusterOf(state: State): Cluster {
   const [cluster] = state.cluster.values();
   invariant(cluster !== undefined, "an initialised state must have a cluster record");
   return cluster;
+}
+
+/** Returns the other nodes with this node's SSH address. A reinstalled host joins as a new node at its old address. */
+export function nodesAtSameAddress({ node: nodes }: State, { id, address, jump }: Node): readonly Node[] {
+  return [...nodes.values()].filter(
+    (other) => other.id !== id && deepEqual([other.address, other.jump], [address, jump]),
+  );
 }
