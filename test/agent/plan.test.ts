@@ -136,6 +136,17 @@ function expectForward(before: TaskStatus | undefined, after: TaskStatus): void 
 }
 
 describe("the agent's planner", () => {
+  test("the agent sets no timer for a failed task that was shut down, and that a restored coordinator assigns again", () => {
+    const [anyState = expect.fail("no input")] = fc.sample(anyInput, { seed: 1, numRuns: 1 });
+    const first = firstRun(taskId(1), "boot-1", NOW_MS - 10_000);
+    const run: TaskRun = { ...first, status: { ...first.status, state: "failed" }, retryAtMs: NOW_MS - 5_000 };
+    const tasks = (desired: DesiredState): PlanInput["tasks"] =>
+      new Map([[taskId(1), taskAssignmentOf(1, { desired })]]);
+    const input = { ...anyState, containers: [], runs: new Map([[taskId(1), run]]), tasks: tasks("shutdown") };
+    const shutDown = withPlanApplied(input, planAgent(input));
+    expect(planAgent({ ...shutDown, tasks: tasks("running") }).wakeAtMs).toBeUndefined();
+  });
+
   test("the agent's reconciliation converges: after a few rounds, its plan stays the same and changes no more records", () => {
     fc.assert(
       fc.property(anyInput, (first) => {

@@ -168,7 +168,8 @@ function planRunning(
         operations:
           oldContainer === undefined ? [] : [remove(taskId, oldContainer, "only the last ended attempt is kept")],
         settled: true,
-        ...(run.retryAtMs === undefined ? {} : { wakeAtMs: run.retryAtMs }),
+        // A shutdown ends the attempts but leaves their time, and a restored coordinator may ask for the task again.
+        ...(run.retryAtMs === undefined || run.status.exhausted ? {} : { wakeAtMs: run.retryAtMs }),
       };
     }
     run = nextAttempt(run, input.bootId, input.nowMs);
