@@ -24,7 +24,11 @@ export class StagingCleanupController extends Controller {
   readonly #checked = new Map<NodeId, string>();
 
   constructor(context: ControllerContext, input: StagingCleanupControllerInput) {
-    super(context, { name: "volume-staging-cleanup" });
+    // An operation can start and fail between two regular checks.
+    super(context, {
+      name: "volume-staging-cleanup",
+      wakeOn: ({ kind }) => kind === "volumeTransfer" || kind === "volumeBackup" || kind === "volumeReplica",
+    });
     this.#input = input;
   }
 

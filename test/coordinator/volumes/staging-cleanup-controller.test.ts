@@ -2,9 +2,11 @@
 
 import { expect, test } from "vitest";
 import { StagingCleanupController } from "../../../src/coordinator/volumes/staging-cleanup-controller.ts";
+import { restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
 import { moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
 import { stagingName } from "../../../src/core/model/staging-volume.ts";
 import { Shop } from "../../core/commands/shop-with-data.ts";
+import { commandContext } from "../../fakes/command-context.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
 
@@ -32,6 +34,32 @@ test("a staging volume is deleted with an event once no operation owns it and it
   await clock.advance(10_000);
   expect([...names]).toEqual([owned]);
   shop.world.presence.set(shop.other, "ready");
+  await clock.advance(10_000);
+  expect([...names]).toEqual([]);
+  controller.stop();
+});
+
+test("the staging volume of a restore that fails within a second is deleted", async () => {
+  const [shop, clock] = [new Shop(), new FakeClock()];
+  const context = controllerContext(clock, shop.world);
+  const [{ id } = expect.fail("no volume")] = shop.world.state.volume.values();
+  const names = new Set<string>();
+  const controller = new StagingCleanupController(context, {
+    hasOperations: () => true,
+    hosts: {
+      listStaging: async (node) => (node.id === shop.other ? [...names] : []),
+      removeStaging: async (_node, name) => names.delete(name),
+    },
+  });
+  const input = { ref: id, snapshot: "latest", node: shop.other, worldOf: context.worldOf, isConnected: () => false };
+  const restore = restoreVolume({ ...input, source: { repository: "s3:https://s3.test/backups", volume: "data" } });
+  controller.start();
+  await clock.advance(1_000);
+  await context.queue.commit((state) => restore(state, commandContext(clock.nowMs())));
+  names.add(stagingName("incoming", id));
+  await clock.advance(500);
+  expect(names.size).toBe(1);
+  await context.queue.commit(() => ({ changes: [{ op: "put", kind: "volumeBackup", record: { id } }], result: 0 }));
   await clock.advance(10_000);
   expect([...names]).toEqual([]);
   controller.stop();
