@@ -146,7 +146,7 @@ async function main(): Promise<number> {
   else {
     const seconds = (performance.now() - startedMs) / 1_000;
     for (const found of sweep.violations) console.log(`${renderViolation(found, values.volumes)}\n`);
-    const commands = [...sweep.matrix].map(([command, count]) => `${command} ${count}`).sort();
+    const commands = [...sweep.matrix].map(([command, hits]) => `${command} ${hits}`).sort();
     console.log(values.volumes ? `accepted commands and events: ${commands.join(", ")}` : renderMatrix(sweep.matrix));
     const speed = Math.round(sweep.simulatedMs / 1_000 / seconds);
     console.log(

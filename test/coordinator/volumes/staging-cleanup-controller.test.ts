@@ -52,7 +52,10 @@ test("the staging volume of a restore that fails within a second is deleted", as
     },
   });
   const input = { ref: id, snapshot: "latest", node: shop.other, worldOf: context.worldOf, isConnected: () => false };
-  const restore = restoreVolume({ ...input, source: { repository: "s3:https://s3.test/backups", volume: "data" } });
+  const restore = restoreVolume({
+    ...input,
+    source: { repository: "s3:https://s3.test/backups", volume: "data", password: "pw" },
+  });
   controller.start();
   await clock.advance(1_000);
   await context.queue.commit((state) => restore(state, commandContext(clock.nowMs())));

@@ -233,7 +233,7 @@ export class DataOperator {
     return this.run(`node-rm ${host.name}`, removeNode(host.id, { isCleaned, deleted: new Set() }), (state) => {
       this.#giveUp(state, host);
       host.leave();
-      for (const container of [...host.engine.containers.values()]) host.engine.remove(container);
+      for (const container of host.engine.containers.values()) host.engine.remove(container);
     });
   };
 
