@@ -155,6 +155,9 @@ function resolveAfterNodeReturn(builder: PlanBuilder, { original, replacement }:
     builder.stopGracefully(original, "its replacement has been ready for a minute");
   else if (original.isHealthy) builder.stopGracefully(replacement, `the original is back on ${nodeName}`);
   else if (original.isCompleted) builder.stopGracefully(replacement, `the original on ${nodeName} has completed`);
+  // A second task on the same node gains nothing. If it stayed, each further loss of the node would add one more.
+  else if (replacement.record.nodeId === original.record.nodeId && !isWorking(replacement))
+    builder.stopGracefully(replacement, `the original is back on ${nodeName}`);
 }
 
 function keepOldestHealthy(builder: PlanBuilder, equalTasks: readonly EvaluatedTask[]): void {

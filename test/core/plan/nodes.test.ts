@@ -61,6 +61,21 @@ describe("coordinator start", () => {
   });
 });
 
+test("a starting task on a node that is lost again and again does not collect replacements there", () => {
+  const world = new WorldModel();
+  world.node("n1");
+  world.deploy("web", { kind: "replicated", replicas: 1 }, template());
+  world.planUntilIdle();
+  const originals = world.live("web").map(({ id }) => id);
+  for (let losses = 0; losses < 3; losses++) {
+    world.lose(N1);
+    world.planUntilIdle();
+    world.reconnect(N1);
+    world.planUntilIdle();
+  }
+  expect(world.live("web").map(({ id }) => id)).toEqual(originals);
+});
+
 describe("suspended failover", () => {
   test("tasks of a lost node are not replaced while failover is suspended, and are replaced when it resumes", () => {
     const world = running();
