@@ -2,6 +2,7 @@
 // those missing from the backup are adopted, which means that records are created for them and their service. Tasks
 // that their nodes no longer have are deleted, so the planner refills their slots. Pure.
 
+import { previewExpiries } from "../commands/stacks/previews.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { serviceNameOf } from "../facts/tasks.ts";
 import type { Change, Task } from "../model/records.ts";
@@ -39,6 +40,7 @@ export function adopt(backup: State, reports: NodeReports, context: AdoptionCont
   }
   cancelRuns(draft, backup, endedTasks);
   cancelDeletions(draft, backup);
+  cancelExpiries(draft);
   reportEmptySlots(draft, endedTasks);
   reportNodeChanges(draft, routes);
   return { changes: draft.changes, notes: draft.notes };
@@ -92,6 +94,21 @@ function cancelDeletions(draft: AdoptionDraft, backup: State): void {
       `the deletion of volume ${volume} on ${nodes.join(", ")} is cancelled, because newer data may be there now. If the data is still there and you do not need it, run docker volume rm ${volume} on the host`,
     );
   }
+}
+
+/**
+ * Turns previews into ordinary stacks. Since the backup, a user may have extended or ended a preview's lifetime, or
+ * given its name to another stack. The old expiry would then delete volumes that are still needed.
+ */
+function cancelExpiries(draft: AdoptionDraft): void {
+  for (const stack of previewExpiries(draft.state).keys())
+    draft.addNote(
+      `the preview ${stack} no longer expires, because its lifetime may have changed after the backup was made. To remove it: davit stack rm ${stack} --volumes`,
+    );
+  for (const { expiresAtMs, ...record } of draft.state.service.values())
+    if (expiresAtMs !== undefined) draft.apply({ op: "put", kind: "service", record });
+  for (const { expiresAtMs, ...record } of draft.state.volume.values())
+    if (expiresAtMs !== undefined) draft.apply({ op: "put", kind: "volume", record });
 }
 
 /**

@@ -6,6 +6,7 @@ import type { Command } from "../../../src/core/commands/command.ts";
 import { addImage } from "../../../src/core/commands/images.ts";
 import { updateNode } from "../../../src/core/commands/nodes.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
+import { previewExpiries, removeExpiredPreview, withLifetime } from "../../../src/core/commands/stacks/previews.ts";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
 import type { NodeStateReport } from "../../../src/core/model/node-state-report.ts";
 import type { RoutesSection } from "../../../src/core/model/routes.ts";
@@ -271,6 +272,20 @@ test("a restored coordinator cancels the deletions of volume data that were pend
   const { world, notes } = restored(now, backup);
   expect(world.state.volumeDeletion.size).toBe(0);
   expect(notes).toEqual([expect.stringContaining("the deletion of volume data on n2 is cancelled")]);
+});
+
+test("a preview in a restored backup no longer expires, because the user may have decided to keep it", () => {
+  const now = clusterOf(2);
+  const data = { name: "shop_data", driver: "local", driverOpts: {}, labels: {}, external: false };
+  const spec = { ...stackOf("shop", [serviceOf("shop", "web")]), volumes: [data] };
+  applyChanges(now.state, withLifetime(spec, 1_000, deployStack(spec))(now.state, commandContext(now.nowMs)).changes);
+  now.run(30_000);
+  const expire = (state: State) => removeExpiredPreview("shop")(state, commandContext(now.nowMs)).changes;
+  expect(expire(now.state)).not.toEqual([]);
+  const { world, notes } = restored(now, copyState(now.state));
+  expect(previewExpiries(world.state).size).toBe(0);
+  expect(expire(world.state)).toEqual([]);
+  expect(notes).toEqual([expect.stringContaining("the preview shop no longer expires")]);
 });
 
 describe("images after a restore", () => {
