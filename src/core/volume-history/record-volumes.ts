@@ -3,6 +3,7 @@
 
 import { recordReplacedData } from "../commands/volumes/replaced-data.ts";
 import { clusterOf } from "../facts/nodes.ts";
+import { IMAGE_VOLUME_PREFIX } from "../model/mounts.ts";
 import type { Node, Volume } from "../model/records.ts";
 import { parseStagingName } from "../model/staging-volume.ts";
 import type { StoredVolume } from "../protocol/volume-store-calls.ts";
@@ -32,6 +33,8 @@ export function recordUnknownVolumes(review: Review, nodes: readonly Node[]): re
     const isOwn = history !== undefined || labels["davit.cluster"] === clusterOf(state).id;
     const isKnown = volumesByName.has(name) || state.volumeDeletion.has(name) || parseStagingName(name) !== undefined;
     if (!isOwn || isKnown || isMounted === true || isReplacedData(stored)) continue;
+    // An image's volume belongs to one task. With a record, it would count as unused and could be pruned.
+    if (name.startsWith(IMAGE_VOLUME_PREFIX)) continue;
     const [, of, slot] = PER_REPLICA_NAME.exec(name) ?? [];
     const template = of === undefined ? undefined : (volumesByName.get(of) ?? create(of, { perReplica: true }));
     created.push(

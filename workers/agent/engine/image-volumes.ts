@@ -5,11 +5,10 @@
 import { readdir } from "node:fs/promises";
 import { posix } from "node:path";
 import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
-import type { VolumeMount } from "../../../src/core/model/mounts.ts";
+import { IMAGE_VOLUME_PREFIX, type VolumeMount } from "../../../src/core/model/mounts.ts";
 import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
 import type { InspectJson } from "./wire.ts";
 
-const NAME_PREFIX = "davit-image-volume.";
 const ANONYMOUS_NAME = /^[0-9a-f]{64}$/;
 
 type ImageVolume = { readonly volume: VolumeAssignment; readonly mount: VolumeMount };
@@ -24,7 +23,7 @@ export function imageVolumesOf({ task, labels }: ContainerRequest, paths: readon
       const encodedPath = target.replaceAll(/[^A-Za-z0-9]/g, (char) =>
         char === "/" ? "." : `_${char.charCodeAt(0).toString(16)}`,
       );
-      const name = `${NAME_PREFIX}${task.serviceName}.${task.taskId}${encodedPath}`;
+      const name = `${IMAGE_VOLUME_PREFIX}${task.serviceName}.${task.taskId}${encodedPath}`;
       return {
         volume: { name, driver: "local", driverOpts: {}, labels: clusterLabel, external: false, mustExist: false },
         mount: { kind: "volume", volume: name, target, readOnly: false },
@@ -36,7 +35,7 @@ export function imageVolumesOf({ task, labels }: ContainerRequest, paths: readon
 export async function emptyImageVolumes({ Mounts }: InspectJson): Promise<readonly string[]> {
   const names: string[] = [];
   for (const { Name = "", Source } of Mounts ?? []) {
-    if (!Name.startsWith(NAME_PREFIX) && !ANONYMOUS_NAME.test(Name)) continue;
+    if (!Name.startsWith(IMAGE_VOLUME_PREFIX) && !ANONYMOUS_NAME.test(Name)) continue;
     const entries = await readdir(Source).catch(() => undefined);
     if (entries?.length === 0) names.push(Name);
   }

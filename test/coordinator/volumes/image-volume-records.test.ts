@@ -1,0 +1,16 @@
+// Tests that the volumes which agents create for an image's VOLUME paths never become volumes of the cluster.
+
+import { expect, test } from "vitest";
+import { clusterOf } from "../../../src/core/facts/nodes.ts";
+import { IMAGE_VOLUME_PREFIX } from "../../../src/core/model/mounts.ts";
+import { HistoryCluster } from "./history-cluster.ts";
+
+test("a restore records an unknown volume, but not a task's image volume, so that prune cannot delete it", async () => {
+  const cluster = new HistoryCluster();
+  await cluster.write("a");
+  const labels = { "davit.cluster": clusterOf(cluster.shop.world.state).id };
+  cluster.disk("n1").put("newer", ["b"], labels);
+  cluster.disk("n1").put(`${IMAGE_VOLUME_PREFIX}shop_db.p97r.data`, ["c"], labels);
+  await cluster.restore(cluster.backUp());
+  expect([...cluster.shop.world.state.volume.values()].map(({ name }) => name).sort()).toEqual(["data", "newer"]);
+});
