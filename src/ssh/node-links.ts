@@ -23,7 +23,7 @@ import { SshHostShell } from "./host-shell.ts";
 import { BULK_SOCKET, CONTROL_SOCKET, USER } from "./paths.ts";
 import { invariant } from "../core/model/invariant.ts";
 import { presentedFingerprint } from "./host-keys.ts";
-import type { SshTarget } from "./target.ts";
+import { formatTarget, type SshTarget } from "./target.ts";
 
 /** The fields of a Node that are needed to connect. */
 export type NodeTarget = Pick<Node, "id" | "name" | "address" | "hostKey" | "jump">;
@@ -187,7 +187,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
         ...(through === undefined ? {} : { through }),
       });
     } catch (error) {
-      throw withRemedy(error, target.name);
+      throw withRemedy(withJumpHostNamed(error, jump), target.name);
     }
   }
 
@@ -237,14 +237,28 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   }
 }
 
+const JUMP_HOST_ERROR_PREFIX = "cannot connect to the jump host ";
+
+/** Says so if the host that failed is a jump host, because users would take its address for the node's. */
+function withJumpHostNamed(error: unknown, jump: readonly SshTarget[]): unknown {
+  if (!(error instanceof DavitError)) return error;
+  const { code, kind, hint, message } = error;
+  if (!jump.some((hop) => message.startsWith(`cannot connect to ${formatTarget(hop)}: `))) return error;
+  const text = message.replace("cannot connect to ", JUMP_HOST_ERROR_PREFIX);
+  return new DavitError(code, text, { kind, hint, cause: error });
+}
+
 /** Adds the remedy to the message of a login error that a retry cannot fix. A node's status has no separate hint. */
 function withRemedy(error: unknown, name: string): unknown {
   if (!(error instanceof DavitError)) return error;
   const { code, kind, message } = error;
   const reinstall = `If the host was installed again, run davit node rm --force ${name}, then add it`;
-  if (kind === "ssh_keys_refused") return new DavitError(code, `${message}. ${reinstall}`, { kind, cause: error });
+  // The node may be healthy, so its removal is no remedy for a fault of its jump host.
+  const isJumpHost = message.startsWith(JUMP_HOST_ERROR_PREFIX);
+  if (kind === "ssh_keys_refused" && !isJumpHost)
+    return new DavitError(code, `${message}. ${reinstall}`, { kind, cause: error });
   if (kind !== "host_key_changed") return error;
   const fingerprint = presentedFingerprint(error) ?? "FINGERPRINT";
   const accept = `If it only has a new key, run davit node update ${name} --host-key ${fingerprint}`;
-  return new DavitError(code, `${message}. ${reinstall}. ${accept}`, { kind, cause: error });
+  return new DavitError(code, [message, ...(isJumpHost ? [] : [reinstall]), accept].join(". "), { kind, cause: error });
 }

@@ -66,6 +66,7 @@ test("when the database cannot be migrated back, a coordinator downgrade leaves 
 test.each([
   ["prints its version", "#!/bin/sh\necho davit 0.1.0\n", false],
   ["crashes", "#!/bin/sh\nkill -SEGV $$\n", true],
+  ["is another program", "#!/bin/sh\necho 'true (GNU coreutils) 9.1'\n", true],
   ["is empty", "", true],
   ["is cut short", "\u007fELF", true],
 ])("the inspection finds out whether a previous binary that %s is broken", async (_, previous, isBroken) => {

@@ -111,10 +111,13 @@ function downProblem(
   };
 }
 
-/** The message of a node with a new host key or a new address has the command that reconnects it. */
+/** The message of a node with a new host key or a new address has the command that reconnects it. A jump host may be at fault too. */
 function remedyFromMessage(message: string): string | undefined {
   const [command, option] = /davit node update \S+ (--host-key|--address) [^\s;]+/.exec(message) ?? [];
-  if (command === undefined) return undefined;
+  if (command === undefined)
+    return message.includes("cannot connect to the jump host")
+      ? "Check that the jump host runs and accepts the cluster's key. The node itself may still be working."
+      : undefined;
   return option === "--address" ? `Run ${command}` : `If you know why the host has a new key, run ${command}`;
 }
 

@@ -12,10 +12,12 @@ import { DavitError } from "../../../src/core/model/errors.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Node, NodeStatus } from "../../../src/core/model/records.ts";
 import { emptyState, type World } from "../../../src/core/model/world.ts";
+import { nodeProblems } from "../../../src/core/problems/nodes.ts";
 import { jumpKeyLine } from "../../../src/ssh/bootstrap/hops.ts";
 import { HandshakeLimits } from "../../../src/ssh/handshake-limits.ts";
 import { fingerprintOf } from "../../../src/ssh/host-keys.ts";
 import { NodeLinks } from "../../../src/ssh/node-links.ts";
+import { nodeView } from "../../cli/views.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
 import { closeFakeHosts, type FakeHost, makeKey, startFakeHost } from "../../ssh/fake-host.ts";
@@ -40,6 +42,23 @@ test("the error for a changed host key has the command that accepts it, and only
   await expect(links.control(node)).rejects.toThrow(`davit node update n2 --host-key ${fingerprint}`);
   await expect(verifyHostKey(links, node, fingerprintOf(makeKey().publicKey))).rejects.toThrow("host key changed");
   expect(fingerprintOf((await verifyHostKey(links, node, fingerprint)).hostKey)).toBe(fingerprint);
+});
+
+test("if a jump host is down, the error calls it a jump host, and the remedy is about it", async () => {
+  const [host, bastion] = [await startHost(), await startHost()];
+  const node = nodeAt("n3", host.target.host, host.target.port, { jump: [hopOf(bastion)] });
+  await closeFakeHosts();
+  const message = await links.control(node).then(() => "", String);
+  expect(message).toContain("cannot connect to the jump host ");
+  const facts = { coordinatorVersion: "", isFailoverSuspended: false, coordinatorPauseOf: () => undefined };
+  expect(nodeProblems(nodeView("n3", { presence: "lost", message }), facts)[0]?.remedy).toContain("jump host");
+});
+
+test("the error for a jump host's new key does not advise removing the node", async () => {
+  const jump = [{ ...hopOf(await startHost()), hostKey: OLD_KEY }];
+  const message = await links.control(nodeAt("n3", "127.0.0.1", 1, { jump })).then(() => "", String);
+  expect(message).toContain("davit node update n3 --host-key");
+  expect(message).not.toContain("node rm");
 });
 
 test("the new key of a jump host is accepted by its fingerprint too", async () => {
