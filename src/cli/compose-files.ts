@@ -15,6 +15,7 @@ import type { MapNode, Problem } from "../compose/tree/node.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { StackSpec } from "../core/model/service-spec.ts";
 import { isStackName, STACK_NAME_RULE } from "../core/model/stack-name.ts";
+import { readContexts } from "./clusters/saved-contexts.ts";
 import { hashBytes, readDiskFile } from "./compose-disk.ts";
 import { type CliContext, printInfo } from "./context.ts";
 import type { BundleResult } from "./function/bundle.ts";
@@ -138,7 +139,7 @@ export async function loadCompose(
   const { input, warnings } = source;
   const bundles = new Map<string, BundleResult>();
   let loadResult = await loadWithBundles(context, input, bundles);
-  if (loadResult.contextName !== undefined) context.cluster.requireContext(loadResult.contextName);
+  context.cluster.requireContext(loadResult.contextName);
   // The size of a directory matters only when a volume is created from it, so a problem with a directory is ignored if
   // its volume already exists.
   if (findVolumes !== undefined && loadResult.problems.some(({ folder }) => folder !== undefined))
@@ -155,13 +156,28 @@ export async function findStackName(context: CliContext, flags: ComposeFlags): P
   if (source === undefined) return flags.name ?? (context.env["COMPOSE_PROJECT_NAME"] || undefined);
   const { loadStackName } = await import("../compose/load.ts");
   const { name, contextName, problems } = loadStackName(source.input);
-  if (contextName !== undefined) context.cluster.requireContext(contextName);
+  context.cluster.requireContext(contextName);
   const blocking = problems.filter(({ path }) => flags.name === undefined || path === "x-davit.context");
   if (blocking.length === 0) return flags.name ?? name;
   throw new DavitError("invalid_input", "cannot read the stack's name and context from the Compose file", {
     details: blocking.map(toErrorDetail),
     hint: "correct the file, or run the command in another folder and name the stack with --project-name",
   });
+}
+
+/** Sends every command in a project's folder to that project's cluster, so that hints can be followed as printed. */
+export async function preferFolderContext(context: CliContext): Promise<void> {
+  try {
+    // Most users have no contexts, and their commands need not load the Compose parser.
+    if (readContexts(context.env).contexts.length === 0 || context.env["COMPOSE_FILE"] === "-") return;
+    const source = await readInput(context, {});
+    if (source === undefined) return;
+    const { contextName } = (await import("../compose/load.ts")).loadStackName(source.input);
+    if (contextName !== undefined) context.cluster.preferContext(contextName);
+  } catch (error) {
+    // A command that needs the damaged file reports it.
+    if (!(error instanceof DavitError)) throw error;
+  }
 }
 
 export async function hasComposeFile(context: CliContext, flags: ComposeFlags): Promise<boolean> {
@@ -175,7 +191,7 @@ export async function findStackWithService(context: CliContext, serviceKey: stri
   const { loadStackName } = await import("../compose/load.ts");
   const { name, serviceKeys, contextName, problems } = loadStackName(source.input);
   if (problems.length > 0 || !serviceKeys.includes(serviceKey)) return undefined;
-  if (contextName !== undefined) context.cluster.requireContext(contextName);
+  context.cluster.requireContext(contextName);
   return name;
 }
 

@@ -70,7 +70,7 @@ async function targetOf(
       if (isAccessDenied(address.path)) throw accessDeniedError(address.path);
       return { kind: "socket", socketPath: address.path };
     case "url": {
-      const token = savedToken ?? env["DAVIT_TOKEN"];
+      const token = savedToken ?? env["DAVIT_TOKEN"]?.trim();
       if (token === undefined || token === "")
         throw new DavitError("unauthenticated", `cannot connect to ${address.url}: DAVIT_TOKEN is not set`, {
           hint: "set DAVIT_TOKEN to a token. An admin creates one with davit token create",

@@ -7,6 +7,7 @@ import { buildCli } from "./app.ts";
 import { prepareArguments, extractClusterFlags } from "./arguments.ts";
 import { type ClusterFlags, isOneOfSeveral } from "./clusters/choose-cluster.ts";
 import { complete } from "./complete.ts";
+import { preferFolderContext } from "./compose-files.ts";
 import type { CliContext, StreamName } from "./context.ts";
 import { EXIT, exitCodeOfRun } from "./exit-codes.ts";
 import { sanitize, sanitizeKeepingColors } from "./render/sanitize.ts";
@@ -34,6 +35,7 @@ export async function runCommandLine(argv: readonly string[], options: RunOption
       context.process.stdout.write(await options.helpOfUp());
       return EXIT.ok;
     }
+    if (args[0] !== "context") await preferFolderContext(context);
     await run(buildCli({ withStack: options.withStack, asJson: wantsJson, args }), args, context);
     return exitCodeOfRun(context.process.exitCode);
   } catch (error) {

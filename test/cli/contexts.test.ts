@@ -81,6 +81,20 @@ test.each(["logs", "stop -d", "start -d", "restart -d", "down", "down web", "dow
   },
 );
 
+test.each([
+  ["service rollback shop_web", STAGING],
+  ["stack rollback shop", STAGING],
+  ["stack ls", STAGING],
+  ["stack ls --context production", PRODUCTION],
+  ["deploy -d -f other.yaml", PRODUCTION],
+])("in the folder of a file for staging, davit %s goes to %s", async (command, host) => {
+  const { cli, home } = await twoClusters(`x-davit: {context: staging}\n${WEB}`);
+  writeFileSync(join(home, "other.yaml"), `name: other\n${WEB}`);
+  const harness = cli();
+  await harness.run(...command.split(" "));
+  expect(harness.cluster?.host).toBe(host);
+});
+
 test("stack config works on a machine that lacks the file's context", async () => {
   const cli = (await twoClusters(`x-davit: {context: edge}\n${WEB}`)).cli();
   expect(await cli.run("stack", "config"), cli.stderr).toBe(0);

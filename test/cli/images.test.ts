@@ -171,6 +171,19 @@ test("if one build fails, no image name moves, so the next plain deployment chan
   expect((await run(["deploy", "--build", "--dry-run"])).stdout).toMatch(/~ service shop_web: .*\(new build\)/);
 });
 
+test("a preview with the name of a real stack is refused before its build, and undoing a rollback is announced", async () => {
+  const { run, calls, write, backend } = await buildingUser("services: {web: {build: .}}");
+  const change = async (...argv: string[]) => (await run([...argv, "--detach"]), backend.run(30_000));
+  await change("deploy", "--build");
+  await write(version("b"));
+  const before = calls();
+  expect([(await run(["deploy", "--build", "--expires", "3d"])).code, calls()]).toEqual([4, before]);
+  expect((await run(["deploy", "--build", "--expires", "3d", "--name", "pr1", "--detach"])).code).toBe(0);
+  await change("deploy", "--build");
+  await change("stack", "rollback");
+  expect((await run(["deploy", "--dry-run"])).stderr).toContain("warning: web was rolled back");
+});
+
 test("an invalid tag, a missing secret or a token for another stack is reported before any build", async () => {
   const tagged = await buildingUser("services: {web: {build: .}, api: {build: {tags: [Team/API]}}}");
   expect((await tagged.run(["deploy", "--build"])).stderr).toContain("cannot name an image 'Team/API'");

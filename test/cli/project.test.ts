@@ -368,6 +368,16 @@ describe("habits from Docker Compose", () => {
     expect(await versions()).toMatchObject({ shop_web: 1 });
   });
 
+  test("after two failed deployments, service rollback returns to the version that worked", async () => {
+    const { davit, backend } = await project("services: { web: { image: 'web:${WEB:-v1}' } }");
+    backend.run(20_000);
+    for (const tag of ["bad", "worse"]) {
+      backend.model.broken.add(`web:${tag}`);
+      await davit("deploy", { env: { WEB: tag } });
+    }
+    expect(await davit("service rollback web")).toMatchObject({ code: 0, stdout: "shop_web returns to version 1\n" });
+  });
+
   test("logs -f --tail shortens only the logs of tasks that had started before", async () => {
     const { davit, backend, client } = await project(WEB);
     const tails: unknown[] = [];

@@ -20,6 +20,8 @@ export type ClusterInput = {
   readonly env: Environment;
   /** The value of `x-davit.context` in the command's Compose file. */
   readonly fileContext: string | undefined;
+  /** The context of this folder's Compose file, for a command that does not read it. It outranks only `context use`. */
+  readonly folderContext?: string | undefined;
   /** Called only if a context is needed, so that --host works while the file of contexts is damaged. */
   readonly readSaved: () => SavedContexts;
 };
@@ -43,6 +45,7 @@ export function chooseCluster(input: ClusterInput): Cluster {
     );
   }
   if (explicit !== undefined) return explicit.cluster;
+  if (input.folderContext !== undefined) return findContext(readSaved(), input.folderContext, "the Compose file");
   // This variable names a coordinator on this machine.
   if (env["DAVIT_DATA_DIR"]) return {};
   const saved = readSaved();

@@ -9,6 +9,7 @@ export class ClusterSelection {
   readonly #flags: ClusterFlags;
   readonly #env: Environment;
   #fileContext: string | undefined;
+  #folderContext: string | undefined;
   #chosen: Cluster | undefined;
 
   constructor(flags: ClusterFlags, env: Environment) {
@@ -26,8 +27,15 @@ export class ClusterSelection {
     return this.#chosen;
   }
 
-  /** Applies `x-davit.context` of a Compose file. Call it before the first request to the coordinator. */
-  requireContext(name: string): void {
+  /** Makes the context of this folder's Compose file the default, for a command that reads no Compose file. */
+  preferContext(name: string): void {
+    this.#folderContext = name;
+  }
+
+  /** Applies `x-davit.context` of the command's Compose file. Call it before the first request to the coordinator. */
+  requireContext(name: string | undefined): void {
+    this.#folderContext = undefined;
+    if (name === undefined) return;
     this.#fileContext = name;
     if (this.#chosen === undefined) return;
     invariant(isSameCluster(this.#chosen, this.#choose()), "a cluster was chosen before the Compose file was read");
@@ -39,6 +47,7 @@ export class ClusterSelection {
       flags: this.#flags,
       env,
       fileContext: this.#fileContext,
+      folderContext: this.#folderContext,
       readSaved: () => readContexts(env),
     });
   }

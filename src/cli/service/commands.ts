@@ -10,6 +10,7 @@ import {
   type CliContext,
   type Commands,
   JSON_FLAG,
+  printCluster,
   printInfo,
   printResult,
   printJson,
@@ -135,6 +136,7 @@ export const serviceScale = buildCommand<WaitFlags, string[], CliContext>({
     if (duplicate !== undefined)
       throw new DavitError("invalid_input", `${duplicate.ref} is given twice: write one number of replicas for it`);
     const client = await this.client();
+    printCluster(this);
     const services: AwaitedService[] = [];
     for (const { ref, replicas } of targets) {
       const service = await client("POST /v1/services/{ref}/scale", { ref, body: { replicas } });
@@ -207,6 +209,7 @@ const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
     if (Object.keys(patch).length === 0)
       throw new DavitError("invalid_input", "nothing to change: give --image, --env-add, --env-rm or --force");
     const client = await this.client();
+    printCluster(this);
     const serviceBeforeUpdate = await client("GET /v1/services/{ref}", { ref });
     const service = await client("POST /v1/services/{ref}/update", { ref, body: patch });
     if (service.index === serviceBeforeUpdate.index)
@@ -238,6 +241,7 @@ const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
   },
   async func(flags, ref) {
     const client = await this.client();
+    printCluster(this);
     const service = await client("POST /v1/services/{ref}/rollback", {
       ref,
       body: flags.to === undefined ? {} : { to: flags.to },
@@ -258,6 +262,7 @@ const serviceRestart = buildCommand<WaitFlags, [string], CliContext>({
   parameters: { positional: oneService("SERVICE", "name, ID or start of the ID"), flags: WAIT_FLAGS },
   async func(flags, ref) {
     const client = await this.client();
+    printCluster(this);
     const service = await client("POST /v1/services/{ref}/restart", { ref });
     printResult(this, `restarting ${service.name}`);
     await waitUnlessDetached(this, [expectVersion(service)], flags);
@@ -362,6 +367,7 @@ const serviceRm = buildCommand<RmFlags, string[], CliContext>({
   },
   async func(flags, ...refs) {
     const client = await this.client();
+    printCluster(this);
     const services: AwaitedService[] = [];
     for (const ref of refs) {
       const service = await client("DELETE /v1/services/{ref}", { ref });

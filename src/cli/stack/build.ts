@@ -5,6 +5,8 @@ import { spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { listIfSupported } from "../../client/client.ts";
 import type { BuildSpec } from "../../compose/spec/build.ts";
+import type { ImageView } from "../../contract/images.ts";
+import type { ServiceView } from "../../contract/services.ts";
 import { parseImageName } from "../../core/commands/images.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { isClusterImage, isReferenceOf, normalizeImageName, shortDigest, splitDigest } from "../../core/model/image.ts";
@@ -52,6 +54,11 @@ export async function buildImages(
   for (const spec of builds) {
     const currentDigest = deployedDigest(deployedServices, `${stack.name}_${spec.service}`, spec.image);
     if (flags.build) checkBuild(spec, isStored(spec.image));
+    else if (undoesRollback(deployedServices, storedImages, `${stack.name}_${spec.service}`, spec))
+      printInfo(
+        context,
+        `warning: ${spec.service} was rolled back, but this uses the image that was sent last; use --build to build it again`,
+      );
     else
       reportExistingImage(
         context,
@@ -103,6 +110,22 @@ function isRegistryImage(image: string): boolean {
 /** After a restore of the coordinator, a service may run an image that only the nodes have. */
 function runsStoredImage(services: readonly { readonly image: string }[], { image }: BuildSpec): boolean {
   return services.some((service) => isReferenceOf(service.image, normalizeImageName(image)));
+}
+
+/** A rollback does not move an image's name, so the name may still mean the image that was rolled back. */
+function undoesRollback(
+  services: readonly ServiceView[],
+  storedImages: readonly ImageView[],
+  serviceName: string,
+  { image }: BuildSpec,
+): boolean {
+  const service = services.find(({ name }) => name === serviceName);
+  const stored = storedImages.find(({ name }) => name === normalizeImageName(image));
+  return (
+    service?.updateStatus?.state.startsWith("rollback") === true &&
+    stored !== undefined &&
+    stored.reference !== service.image
+  );
 }
 
 function reportExistingImage(

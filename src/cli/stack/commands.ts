@@ -104,20 +104,26 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
     const compose = await readCompose(this, { ...flags, targets: names }, createVolumeFinder(this));
     if (names.length === 0 && !(await confirmRemovals(this, compose, flags))) return;
     const { stack: loadedStack, merged, builds, secrets } = withOnlyServices(compose, names);
-    const stack = await buildImages(this, loadedStack, builds, flags);
     const secretValues = await readSecrets(this, secrets);
-    await deployStack(
-      this,
-      {
-        stack: secretValues.length === 0 ? stack : { ...stack, secrets: secretValues },
-        merged,
-        directory: compose.directory,
-        isPartial: names.length > 0,
-      },
-      { ...flags, detach: flags.detach && !flags.wait },
-    );
+    const buildAndDeploy = async (context: CliContext, dryRun: boolean): Promise<void> => {
+      const built = await buildImages(context, loadedStack, builds, { ...flags, dryRun });
+      const stack = secretValues.length === 0 ? built : { ...built, secrets: secretValues };
+      await deployStack(
+        context,
+        { stack, merged, directory: compose.directory, isPartial: names.length > 0 },
+        { ...flags, dryRun, detach: flags.detach && !flags.wait },
+      );
+    };
+    // A preview with the name of a real stack must be refused before its build takes that stack's image names.
+    if (flags.build && flags.expires !== undefined && !flags.dryRun) await buildAndDeploy(withoutOutput(this), true);
+    await buildAndDeploy(this, flags.dryRun);
   },
 });
+
+function withoutOutput(context: CliContext): CliContext {
+  const discard = { write: () => undefined };
+  return { ...context, process: { stdout: discard, stderr: discard } };
+}
 
 /** Deploys a stack, prints the plan, and waits for its services. */
 export async function deployStack(

@@ -19,7 +19,7 @@ import { withStoredImage } from "./images.ts";
 import { resolveService } from "./resolve.ts";
 import { releaseAddress } from "./service-address.ts";
 import { retryFailedRollout } from "./retry-rollout.ts";
-import { addVersion, currentVersion, specOf, versionsOf } from "./versions.ts";
+import { addVersion, currentVersion, rollbackTarget, specOf, versionsOf } from "./versions.ts";
 
 /** `ref` is a name, ID or ID prefix. `ifMatch` is the index that the caller expects, if any. */
 export type ServiceRef = { readonly ref: string; readonly ifMatch?: IfMatch | undefined };
@@ -144,7 +144,7 @@ export function rollbackService(input: ServiceRef & { readonly targetVersion?: n
         { hint: `available versions: ${storedVersions.join(", ")}. Choose one with --to` },
       );
     }
-    const targetVersion = input.targetVersion ?? service.previousVersion;
+    const targetVersion = input.targetVersion ?? rollbackTarget(state, service)?.version ?? service.previousVersion;
     if (targetVersion === undefined) {
       throw new DavitError("conflict", `cannot roll back ${service.name}: it has no previous version`, {
         hint: "change the Compose file and run davit deploy",

@@ -1,5 +1,6 @@
 // Manages the version history of a service: lists versions, adds the next one, and deletes old ones. Pure.
 
+import { wasReplacedAfterFailure } from "../facts/rollouts.ts";
 import { invariant } from "../model/invariant.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
 import { VERSION_HISTORY_LIMIT } from "../model/records.ts";
@@ -26,6 +27,13 @@ export function currentVersion(state: State, service: Service): ServiceVersion {
 /** Returns the specification of the service's current version, with its current mode. */
 export function specOf(state: State, service: Service): ServiceSpec {
   return { ...currentVersion(state, service).spec, mode: service.mode };
+}
+
+/** Returns the version that a rollback returns to: the previous one, or the last stable one if that had failed. */
+export function rollbackTarget(state: State, { id, previousVersion = 0 }: Service): ServiceVersion | undefined {
+  const previous = state.serviceVersion.get(versionKey(id, previousVersion));
+  if (previous === undefined || !wasReplacedAfterFailure(previous)) return previous;
+  return versionsOf(state, id).findLast(({ version, stable }) => stable && version < previous.version) ?? previous;
 }
 
 export function versionRecord(

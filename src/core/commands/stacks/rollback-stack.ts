@@ -2,15 +2,14 @@
 // version, in one commit. The versions of one deployment are recognised by their common creation time. Pure.
 
 import type { DeployStepView } from "../../../contract/stacks.ts";
-import { wasReplacedAfterFailure } from "../../facts/rollouts.ts";
 import { DavitError } from "../../model/errors.ts";
-import type { Service, ServiceVersion } from "../../model/records.ts";
-import { type State, versionKey } from "../../model/world.ts";
+import type { Service } from "../../model/records.ts";
+import type { State } from "../../model/world.ts";
 import { ChangeSet } from "../change-set.ts";
 import type { Command } from "../command.ts";
 import { describeDigestChange } from "../image-digests.ts";
 import { applyRollback, restartDependents } from "../services.ts";
-import { currentVersion, versionsOf } from "../versions.ts";
+import { currentVersion, rollbackTarget, versionsOf } from "../versions.ts";
 import type { DeployResult } from "./deploy-stack.ts";
 import { byName } from "./deployment.ts";
 import { describeSpecChange, joinDifferences } from "./describe-change.ts";
@@ -24,14 +23,13 @@ export function rollbackStack(name: string): Command<DeployResult> {
     const warnings: string[] = [];
     const reverted: Service[] = [];
     for (const service of deployed) {
-      const previous = state.serviceVersion.get(versionKey(service.id, service.previousVersion ?? 0));
-      const target = previous && wasReplacedAfterFailure(previous) ? lastWorkingVersion(state, previous) : previous;
-      if (target !== previous)
-        warnings.push(`version ${previous?.version} of ${service.name} is skipped, because it failed`);
+      const target = rollbackTarget(state, service);
       if (target === undefined) {
         warnings.push(`${service.name} stays, because it has no previous version`);
         continue;
       }
+      if (target.version !== service.previousVersion)
+        warnings.push(`version ${service.previousVersion} of ${service.name} is skipped, because it failed`);
       const current = currentVersion(state, service);
       reverted.push(applyRollback(changeSet, service, target.version, context));
       steps.push({
@@ -52,10 +50,6 @@ export function rollbackStack(name: string): Command<DeployResult> {
   };
 }
 
-function lastWorkingVersion(state: State, failed: ServiceVersion): ServiceVersion | undefined {
-  return versionsOf(state, failed.serviceId).findLast(({ version, stable }) => stable && version < failed.version);
-}
-
 /** Returns the services whose current version was created by the stack's last deployment. */
 function servicesWithLastDeployment(state: State, stack: string): readonly Service[] {
   const services = [...state.service.values()].filter(
@@ -68,7 +62,7 @@ function servicesWithLastDeployment(state: State, stack: string): readonly Servi
 }
 
 function nothingToRollBack(stack: string): DavitError {
-  const reason = "its last deployment is already rolled back, or has no working version before it";
+  const reason = "its last deployment is already rolled back, or only created services";
   return new DavitError("conflict", `cannot roll back ${stack}: ${reason}`, {
     hint: "davit rollout history SERVICE lists a service's versions, and davit service rollback SERVICE --to N returns to one",
   });
