@@ -27,7 +27,7 @@ export function volumeHold(state: State, volume: Volume): VolumeHold | undefined
   if (conflict?.kind === "missing")
     return {
       reason: `newer data may be on ${conflict.nodes.join(", ") || "a node that has not answered"}`,
-      hint: `bring that node back, or add it again with davit node add. If it is gone for good, compare the copies in davit volume ls, and choose one: ${choose}. If no copy is left, run davit volume forget ${volume.name}, and then restore a backup if there is one`,
+      hint: `bring that node back, or add it again with davit node add. If it is gone for good, compare the copies in davit volume ls, and choose one: ${choose}. If no copy is left, run davit volume forget ${volume.name} --node NODE, and then restore a backup if there is one`,
     };
   const nodes = conflict?.nodes ?? [];
   return {

@@ -81,7 +81,7 @@ test("after a restore, a volume also waits for a node that the backup lists as d
   await expect(cluster.write("lost")).rejects.toThrow("the coordinator was restored, and n2 may have newer data");
   await cluster.run(confirmDead({ ref: "n2", isConnected: false }));
   expect(cluster.view().hold?.reason).toBe("newer data may be on n2");
-  expect(problemsOf(cluster).join()).toContain("If no copy is left, run davit volume forget data");
+  expect(problemsOf(cluster).join()).toContain("If no copy is left, run davit volume forget data --node NODE");
 });
 
 test("a node refuses a task on data that a move left behind, whatever the coordinator says", async () => {
