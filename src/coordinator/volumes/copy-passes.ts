@@ -42,11 +42,9 @@ export async function runPass(transports: CopyTransports, copy: Copy, isFinal: b
   const isTargetEmpty = target.digest === undefined;
   const needed = neededSpace(changes, !isReplica && !isTargetEmpty);
   const { folderId } = await call(to, "prepareCopy", { ...names, isReplica, isFinal, needed }, { signal });
-  // The first step also sets the attributes of the top folder, which the second does only if it has a file to send.
-  if (!isTargetEmpty || changes.isListEmpty)
-    await send(transports, copy, isFinal, { kind: "delete", isUpdateNext: !changes.isListEmpty });
+  if (!isTargetEmpty) await send(transports, copy, isFinal, { kind: "delete" });
   const { space, holeBytes } = changes;
-  if (!changes.isListEmpty) await send(transports, copy, isFinal, { kind: "update", space, holeBytes });
+  await send(transports, copy, isFinal, { kind: "update", space, holeBytes });
   await call(from, "saveListing", { ...names, folderId, keep: target.folderIds }, { signal });
   return { hasChanged: true, digest: changes.digest };
 }

@@ -28,8 +28,6 @@ export type Changes = {
   /** False if the source has no listing for the target's folder. Then all files count as changed. */
   readonly isIncremental: boolean;
   readonly hasChanges: boolean;
-  /** True if nothing but the top folder is to be sent. */
-  readonly isListEmpty: boolean;
   /** The space of all files that are to be sent. */
   readonly space: Space;
   readonly largestFileBytes: number;
@@ -44,7 +42,7 @@ type CopySource = CopyNames & { readonly isFinal: boolean };
 
 /** `delete` removes the files that the source no longer has. `update` sends the files that the last scan selected. */
 export type SendStep =
-  | { readonly kind: "delete"; readonly isUpdateNext?: boolean }
+  | { readonly kind: "delete" }
   | ({ readonly kind: "update" } & Pick<Changes, "holeBytes" | "space">);
 
 /** The containers that `pauseUsers` has paused, and the systemd timer that resumes them if nothing else does. */

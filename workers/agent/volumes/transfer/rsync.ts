@@ -1,7 +1,7 @@
 // Runs rsync on the source and target nodes of a copy. The target runs it as a daemon on the pipe between them, confined
 // to the staging volume.
 
-import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import type { SendStep } from "../../../../src/core/protocol/volume-transfer-calls.ts";
 import type { Timer } from "../../../../src/ports/clock.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
@@ -23,14 +23,17 @@ const ATTRIBUTE_OPTIONS = [
   "--filter=-x *",
 ];
 
-function stepOptions(step: SendStep, sendList: string): readonly string[] {
+/**
+ * A staged file can be a hard link to the complete replica, so rsync must never change one in place. The `delete` step
+ * therefore copies no attributes: it would give a folder's time to a staged file that has the folder's name.
+ */
+async function stepOptions(step: SendStep, sendList: string): Promise<readonly string[]> {
   if (step.kind === "delete")
-    return [
-      ..."--recursive --links --devices --specials --delete --existing --ignore-existing --ignore-errors".split(" "),
-      // If a file has become a folder, rsync would give the folder's time to that file, which the complete replica shares.
-      ...(step.isUpdateNext === true ? ["--omit-dir-times"] : []),
-    ];
+    return "--recursive --links --devices --specials --delete --existing --ignore-existing --ignore-errors".split(" ");
+  // A list with files includes the top folder. An empty one does not.
+  if ((await stat(sendList)).size === 0) return [...ATTRIBUTE_OPTIONS, "--dirs", "--exclude=/*"];
   return [
+    ...ATTRIBUTE_OPTIONS,
     // With --ignore-times, rsync rewrites each listed file, even if only its mode or owner differs.
     ..."--from0 --ignore-times --force --links --hard-links --devices --specials".split(" "),
     `--files-from=${sendList}`,
@@ -43,7 +46,7 @@ function stepOptions(step: SendStep, sendList: string): readonly string[] {
 export const sendFiles: VolumeOperation<"sendFiles"> = async (context, request) => {
   const { volume, step, peer, isFinal } = request;
   const path = await dataPathOf(context, volume);
-  const options = [...ATTRIBUTE_OPTIONS, ...stepOptions(step, sendListOf(await listingsDirOf(context, request)))];
+  const options = await stepOptions(step, sendListOf(await listingsDirOf(context, request)));
   await withPeerCommand(context, peer, async (command) => {
     const argv = ["rsync", ...options, `--rsh=${command}`, `${path}/`, `peer::${MODULE}/`];
     const ignoreError = (line: string): boolean => isHarmless(line, isFinal) || isRsyncSummary(line);

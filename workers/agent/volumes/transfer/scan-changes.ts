@@ -2,7 +2,7 @@
 // and compares its files with that. rsync's own comparison would miss a changed file that keeps its size and mtime.
 
 import { createReadStream, existsSync } from "node:fs";
-import { open, readdir, rename, rm, stat, statfs } from "node:fs/promises";
+import { open, readdir, rename, rm, statfs } from "node:fs/promises";
 import { dirname } from "node:path";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { Changes, CopyNames } from "../../../../src/core/protocol/volume-transfer-calls.ts";
@@ -48,8 +48,7 @@ export const scanChanges: VolumeOperation<"scanChanges"> = async (context, reque
   const digest = await listFiles(path, { workDir, isFinal, signal, outputs });
   const previous = folderIds.map((id) => `${workDir}/${LISTING_PREFIX}${id}`).find((file) => existsSync(file));
   const summary = await selectChangedFiles(previous ?? "/dev/null", outputs.listing, outputs.nonRegular, signal);
-  const isListEmpty = (await stat(outputs.nonRegular)).size === 0;
-  return { ...summary, isIncremental: previous !== undefined, isListEmpty, digest };
+  return { ...summary, isIncremental: previous !== undefined, digest };
 };
 
 type Summary = Pick<Changes, "hasChanges" | "space" | "largestFileBytes" | "holeBytes">;
