@@ -4,6 +4,8 @@
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { lastLine } from "../host-shell.ts";
+import { scriptArgv } from "../script.ts";
+import sizesScript from "../scripts/volume-sizes.sh" with { type: "text" };
 
 /**
  * Maps each volume name to the ID of the cluster that created it, or to "" if davit did not create it. Rejects with
@@ -29,21 +31,11 @@ export async function listVolumes(shell: HostCommands): Promise<ReadonlyMap<stri
 const SIZES_TIMEOUT_MS = 8_000;
 
 /**
- * Prints "SIZE NAME" for each volume in "$@" that exists. For a volume that is bound to a host folder, it measures that
- * folder.
- */
-const SIZES_SCRIPT = `docker volume inspect --format '{{.Name}} {{with .Options}}{{with .device}}{{.}}{{else}}{{$.Mountpoint}}{{end}}{{else}}{{.Mountpoint}}{{end}}' "$@" 2>/dev/null |
-while read -r name path; do
-  size=$(du -s -B1 -- "$path" 2>/dev/null | cut -f1)
-  if [ -n "$size" ]; then echo "$size $name"; fi
-done`;
-
-/**
  * Returns the disk usage of volumes in bytes, by name. Volumes that are missing or were not measured in time are
  * omitted.
  */
 export async function volumeSizes(shell: HostCommands, names: readonly string[]): Promise<ReadonlyMap<string, number>> {
-  const argv = ["sh", "-c", SIZES_SCRIPT, "davit-sizes", ...names];
+  const argv = scriptArgv("davit-sizes", sizesScript, ...names);
   const { stdout } = await shell.exec(argv, { root: true, timeoutMs: SIZES_TIMEOUT_MS });
   const lines = stdout.split("\n").filter((line) => /^\d+ \S+$/.test(line));
   return new Map(

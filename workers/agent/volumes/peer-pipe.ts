@@ -8,6 +8,7 @@ import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { PeerListener, PeerRoute } from "../../../src/core/protocol/volume-operations.ts";
 import { authorizeKey, SSH_USER } from "./one-time-keys.ts";
 import { type OperationContext, PeerConnectionError } from "./operation.ts";
+import bridgeScript from "./pipe-bridge.sh" with { type: "text" };
 import { mustRunProgram, type ProgramOptions, type ProgramResult, runProgram } from "./program.ts";
 
 const CONNECT_POLL_MS = 20;
@@ -72,7 +73,7 @@ async function overRelay<Result>(
   folder: string,
   use: (command: string) => Promise<Result>,
 ): Promise<Result> {
-  await createPipes(folder);
+  const bridgeCommand = await createPipes(folder);
   const finished = new AbortController();
   const options = { signal: AbortSignal.any([signal, finished.signal]) };
   const relays = Promise.allSettled([
@@ -80,7 +81,7 @@ async function overRelay<Result>(
     runProgram(["dd", "bs=64K", `of=${folder}/out`], { ...options, input }),
   ]);
   try {
-    return await use(`sh -c '${bridgeCommand(folder)}'`);
+    return await use(bridgeCommand);
   } finally {
     finished.abort();
     await relays;
@@ -99,8 +100,8 @@ export async function servePeer(
   const folder = await createFolder(context);
   const descriptors: number[] = [];
   try {
-    await createPipes(folder);
-    const revoke = await authorizeKey(listener.publicKey, bridgeCommand(folder)).catch((error: unknown) => {
+    const bridgeCommand = await createPipes(folder);
+    const revoke = await authorizeKey(listener.publicKey, `exec ${bridgeCommand}`).catch((error: unknown) => {
       throw new PeerConnectionError(`cannot authorize a one-time SSH key: ${reasonOf(error)}`, error);
     });
     await output(PROGRESS_BYTE);
@@ -121,14 +122,6 @@ export async function servePeer(
   }
 }
 
-/**
- * Returns the shell command that copies its standard input to the pipe `in`, and the pipe `out` to its output. Like
- * ssh, it exits when the program at the other end does.
- */
-function bridgeCommand(folder: string): string {
-  return `exec 2>/dev/null 3>${folder}/in 4<${folder}/out 5<&0; cat <&5 >&3 4<&- & exec cat <&4 3>&-`;
-}
-
 /** Creates a folder on tmpfs that the agent's group, and thus the SSH user, can enter. */
 async function createFolder({ runtimeDir }: OperationContext): Promise<string> {
   await mkdir(`${runtimeDir}/pipes`, { recursive: true });
@@ -138,8 +131,13 @@ async function createFolder({ runtimeDir }: OperationContext): Promise<string> {
   return folder;
 }
 
-function createPipes(folder: string): Promise<void> {
-  return mustRunProgram("cannot create named pipes", ["mkfifo", "--mode=660", `${folder}/in`, `${folder}/out`]);
+/** Creates the named pipes `in` and `out`. Returns the command that connects its standard input and output to them. */
+async function createPipes(folder: string): Promise<string> {
+  await mustRunProgram("cannot create named pipes", ["mkfifo", "--mode=660", `${folder}/in`, `${folder}/out`]);
+  const script = `${folder}/bridge.sh`;
+  await writeFile(script, bridgeScript);
+  await chmod(script, 0o640);
+  return `sh ${script}`;
 }
 
 /** Opens the pipes once the peer has opened them. It polls, because a blocking `open` could not be aborted. */

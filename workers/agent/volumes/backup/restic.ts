@@ -8,7 +8,9 @@ import { DavitError } from "../../../../src/core/model/errors.ts";
 import { SSH_KEY_VARIABLE } from "../../../../src/core/model/volume-backup.ts";
 import type { RepositoryAccess } from "../../../../src/core/protocol/backup-calls.ts";
 import { describeResticFailure, isResticAtLeast } from "../../../../src/core/protocol/restic-output.ts";
+import { scriptArgv } from "../../../../src/ssh/script.ts";
 import type { BackupHost, RunOptions, RunResult } from "./backup-host.ts";
+import withPasswordScript from "./with-password.sh" with { type: "text" };
 
 export type Restic = {
   readonly host: BackupHost;
@@ -92,12 +94,6 @@ async function createSecretsDir({ runtimeDir }: BackupHost): Promise<string> {
   return await mkdtemp(join(parent, prefix));
 }
 
-/**
- * Starts a program with the password from the file "$0". Only a shell can put bytes that are not UTF-8 into an
- * environment, and restic's own --password-file would trim a password that begins or ends with a space.
- */
-const BINARY_PASSWORD_COMMAND = 'RESTIC_PASSWORD=$(cat "$0") exec "$@"';
-
 async function provideSecrets(
   { secrets }: RepositoryAccess,
   secretsDir: string,
@@ -110,7 +106,7 @@ async function provideSecrets(
       await writeFile(join(secretsDir, "key"), `${value.toString()}\n`, { mode: 0o600 });
     else if (variable === "RESTIC_PASSWORD" && !isUtf8(value)) {
       await writeFile(join(secretsDir, "password"), value, { mode: 0o600 });
-      prefix = ["sh", "-c", BINARY_PASSWORD_COMMAND, join(secretsDir, "password")];
+      prefix = scriptArgv("davit-restic", withPasswordScript, join(secretsDir, "password"));
     } else env[variable] = value.toString();
   }
   return { prefix, env };

@@ -2,11 +2,13 @@
 
 import { chmod, chown, stat } from "node:fs/promises";
 import { DavitError } from "../../../../src/core/model/errors.ts";
+import { scriptArgv } from "../../../../src/ssh/script.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { mustRunProgram, programError, runProgram } from "../program.ts";
 import { createStaging, discardStaging } from "../staging.ts";
 import { isDiskFull, isHarmless } from "./file-errors.ts";
 import { activeUsersOf, dataPathOf, isSpaceUsedUp, noSpaceError } from "./volume-access.ts";
+import withoutUserNamesScript from "./without-user-names.sh" with { type: "text" };
 
 /** The extended attributes that programs set. Those of the host's security policies are not copied. */
 export const COPIED_XATTRS = ["user.*", "trusted.*", "security.capability", "security.NTACL"];
@@ -19,18 +21,7 @@ const ATTRIBUTE_OPTIONS = [
 /** The free space is checked after this much of an archive. It is far less than the reserve of any real disk. */
 const SPACE_CHECK_INTERVAL_BYTES = 1024 * 1024;
 
-/**
- * Runs a program with empty user and group databases. Otherwise tar writes user names into ACLs despite --numeric-owner,
- * and other hosts map these names to other IDs.
- */
-const WITHOUT_USER_NAMES = [
-  "unshare",
-  "--mount",
-  "sh",
-  "-c",
-  'mount -n --bind /dev/null /etc/passwd && mount -n --bind /dev/null /etc/group && exec "$@"',
-  "davit-export",
-];
+const WITHOUT_USER_NAMES = ["unshare", "--mount", ...scriptArgv("davit-export", withoutUserNamesScript)];
 
 /** A file that changes meanwhile is archived as it was when it was read. */
 export const exportArchive: VolumeOperation<"exportArchive"> = async (context, { volume }) => {
