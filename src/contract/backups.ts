@@ -102,7 +102,19 @@ export const restoreVolume = endpoint("POST /v1/volumes/{ref}/restore", {
   access: "deploy",
   ifMatch: true,
   body: z
-    .strictObject({ snapshot: optional(shortText), node: optional(shortText), from: optional(backupSourceSchema) })
+    .strictObject({
+      snapshot: optional(shortText),
+      node: optional(shortText),
+      from: optional(backupSourceSchema),
+      deletePrevious: optional(
+        z
+          .boolean()
+          .openapi({
+            description:
+              "if the node has no space for both the backup and the volume's data, delete that data for good; no container may be using it",
+          }),
+      ),
+    })
     .openapi("RestoreVolumeRequest"),
   answer: volumeBackupSchema,
 });

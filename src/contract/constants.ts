@@ -83,7 +83,9 @@ export type ErrorKind =
   /** The host is a node of another cluster, and no coordinator is connected to it. */
   | "abandoned_node"
   /** A node's disk has no space for the data of a volume. */
-  | "no_space";
+  | "no_space"
+  /** Like `no_space`, but the data would fit without the data that the node already has of this volume. */
+  | "no_space_for_both";
 
 /** Error codes are part of the public API: add new ones, but never rename one. */
 export type ErrorCode =

@@ -232,7 +232,18 @@ export const moveVolume = endpoint("POST /v1/volumes/{ref}/move", {
     "Moves a volume to another node, by default chosen by the scheduler, together with the other volumes of its services. The services keep running while most of the data is copied. To cancel a move, specify the node that currently has the data",
   access: "deploy",
   ifMatch: true,
-  body: z.strictObject({ node: optional(shortText) }).openapi("MoveVolumeRequest"),
+  body: z
+    .strictObject({
+      node: optional(shortText),
+      deletePrevious: optional(
+        z
+          .boolean()
+          .openapi({
+            description: "if `node` has no space for both the data and its old copy, delete the old copy for good",
+          }),
+      ),
+    })
+    .openapi("MoveVolumeRequest"),
   answer: volumeSchema,
 });
 

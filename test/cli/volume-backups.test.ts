@@ -64,6 +64,20 @@ test("`volume backup` waits for the backup to end, and a failure appears in its 
   expect(metrics).toContain('davit_volume_backup_failed{volume="shop_data"} 1\n');
 });
 
+test("when a restore with --delete-previous fails, davit does not claim that the data is unchanged", async () => {
+  const serving = await shop();
+  const { backend, client } = serving;
+  for (const { id } of backend.model.state.volume.values())
+    backend.model.state.volumeBackup.set(id, { id, repository: "/mnt/nas" });
+  const cli = new Harness({ client });
+  const restored = cli.run("volume", "restore", "shop_data", "--yes", "--delete-previous");
+  await backend.mutate(recordRunFailure(await waitForPendingRun(serving), "connection lost", true));
+  expect(await restored).not.toBe(0);
+  expect(cli.stderr).toContain("connection lost. If --delete-previous has already deleted the previous data");
+  await cli.run("status");
+  expect(cli.stdout).toContain("before you start the volume's services");
+});
+
 test("volume snapshots lists backups, and volume restore asks for confirmation before it replaces data", async () => {
   const { backend, client } = await shop();
   const [volume] = backend.model.state.volume.values();

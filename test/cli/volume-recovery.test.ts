@@ -1,6 +1,8 @@
 // Tests the commands that choose which data a volume's services use, and what davit says about second copies.
 
 import { expect, test } from "vitest";
+import { transferStage } from "../../src/core/commands/volumes/volume-transfers.ts";
+import { DavitError } from "../../src/core/model/errors.ts";
 import { asId, type VolumeId } from "../../src/core/model/ids.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import { deploy, serve, type Serving } from "../api/serving.ts";
@@ -41,6 +43,38 @@ test("`volume ls` dates an old copy, and `volume use` restarts the running servi
   backend.run(20_000);
   const tasks = [...backend.model.state.task.values()].filter(({ desired }) => desired === "running");
   expect(tasks.map(({ nodeId }) => nodeId)).toEqual([N2]);
+});
+
+test("a move to a node with an old copy says that it keeps that copy, also with --delete-previous if there is space", async () => {
+  const { client } = await serveShop();
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", "move", "shop_data", "n2", "--detach", "--delete-previous"), cli.stderr).toBe(0);
+  expect(cli.stderr).toMatch(/n2 has an old copy of shop_data.*keeps it as a volume shop_data.replaced-ID/);
+  expect(await client("GET /v1/volume-deletions")).toEqual([]);
+});
+
+test("a move that fits only without the target's old copy is refused, and --delete-previous deletes that copy first", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state } = backend.model;
+  const n3 = backend.model.node("n3");
+  state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1], staleNodeIds: [N2, n3] });
+  backend.refuseMove = () => {
+    throw new DavitError("conflict", "not enough disk space", { kind: "no_space_for_both" });
+  };
+  const cli = new Harness({ client });
+  const move = (...args: string[]): Promise<number> => cli.run("volume", "move", "shop_data", "--detach", ...args);
+  expect(await move("n2")).not.toBe(0);
+  expect(cli.stderr).toMatch(/beside the old copy there.*add --delete-previous/s);
+  expect(await move("--delete-previous")).not.toBe(0);
+  expect(cli.stderr).toContain("--delete-previous needs the node");
+  expect(await move("n2", "--delete-previous"), cli.stderr).toBe(0);
+  expect(cli.stderr).toContain("davit deletes it to make space");
+  expect(await client("GET /v1/volume-deletions")).toMatchObject([{ nodes: [{ node: "n2" }] }]);
+  const stages = (): readonly string[] =>
+    [...state.volumeTransfer.values()].map((transfer) => transferStage(backend.world(), transfer).kind);
+  expect(stages()).toEqual(["wait"]);
+  state.volumeDeletion.clear();
+  expect(stages()).toEqual(["copy"]);
 });
 
 test("`volume use` refuses without a node, and on a node that has no copy or does not answer", async () => {

@@ -50,9 +50,9 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
     "POST /v1/volumes/{ref}/backup/verify": ({ params, ...request }) =>
       runCommand(request, "volume.verify_backup", params.ref, (ref) => verifyBackup({ ref, worldOf })),
     "POST /v1/volumes/{ref}/restore": async ({ params: { ref }, body, ...request }) => {
-      const { snapshot = "latest", node, from } = body;
+      const { snapshot = "latest", node, from, deletePrevious } = body;
       const isConnected = (id: NodeId): boolean => backend.world().presence.get(id) === "ready";
-      const input = { snapshot, node, worldOf, isConnected };
+      const input = { snapshot, node, deletePrevious, worldOf, isConnected };
       if (from === undefined)
         return await runCommand(request, "volume.restore", ref, (id) => restoreVolume({ ...input, ref: id }));
       const { source, snapshots, volume } = await readSource(deps, request.actor, "volume.restore", {

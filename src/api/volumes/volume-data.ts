@@ -11,7 +11,10 @@ import {
   resolveImportTarget,
   importVolume,
   moveVolume,
+  deletingOldCopies,
+  startedTransfers,
 } from "../../core/commands/volumes/volume-transfers.ts";
+import { staleDataNodesOf } from "../../core/facts/volume-replicas.ts";
 import { NO_SPACE_REASON } from "../../core/facts/volume-transfers.ts";
 import { DavitError, isNoSpaceError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -50,7 +53,7 @@ export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
     "POST /v1/volumes/{ref}/move": async ({ params, body, actor, ifMatch }) => {
       const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
       requireStackAccess(deps, actor, "volume.move", stack);
-      const command = await checkedMove(backend, body.node === undefined, (unsuitableNodes) => {
+      const command = await checkedMove(backend, body, (unsuitableNodes) => {
         const move = moveVolume({ ref: id, node: body.node, unsuitableNodes, worldOf: worldOf(backend) });
         return ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), move);
       });
@@ -60,12 +63,16 @@ export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
   };
 }
 
-/** Returns the move once its nodes have been checked. With `mayChooseNode`, a node without space is passed over. */
+/** Returns the move once its nodes have been checked. Unless a node is named, one without space is passed over. */
 async function checkedMove(
   backend: Backend,
-  mayChooseNode: boolean,
+  { node, deletePrevious = false }: { readonly node?: string; readonly deletePrevious?: boolean },
   moveAvoiding: (unsuitableNodes: ReadonlyMap<NodeId, string>) => Command<Volume>,
 ): Promise<Command<Volume>> {
+  if (deletePrevious && node === undefined)
+    throw new DavitError("invalid_input", "--delete-previous needs the node that has the old copy", {
+      hint: "name it: davit volume move VOLUME NODE --delete-previous",
+    });
   const fullNodes = new Map<NodeId, string>();
   for (;;) {
     const command = moveAvoiding(fullNodes);
@@ -75,20 +82,31 @@ async function checkedMove(
       await backend.checkMove(transfer);
       return command;
     } catch (error) {
-      if (!mayChooseNode || !isNoSpaceError(error)) throw error;
+      if (isBlockedByOldCopy(error, backend.world().state, transfer)) {
+        if (deletePrevious) return deletingOldCopies(command);
+        throw new DavitError("conflict", `${error.message} beside the old copy there`, {
+          kind: error.kind,
+          hint: "free space on that node, or use another one. Or add --delete-previous (API: deletePrevious), which deletes the old copy there for good",
+        });
+      }
+      if (node !== undefined || !isNoSpaceError(error)) throw error;
       fullNodes.set(transfer.to, NO_SPACE_REASON);
     }
   }
+}
+
+/** False if the data that takes the space is the second copy, which a move never deletes. */
+function isBlockedByOldCopy(error: unknown, state: State, { volumeIds, to }: VolumeTransfer): error is DavitError {
+  const volumes = volumeIds.flatMap((id) => state.volume.get(id) ?? []);
+  const hasOldCopy = volumes.some((volume) => staleDataNodesOf(state, volume).includes(to));
+  return hasOldCopy && error instanceof DavitError && error.kind === "no_space_for_both";
 }
 
 /** Wraps a command so that its result is the list of volume transfers that it starts. */
 function withTransfersAsResult(command: Command<unknown>): Command<readonly VolumeTransfer[]> {
   return (state, context) => {
     const outcome = command(state, context);
-    const result = outcome.changes.flatMap((change) =>
-      change.kind === "volumeTransfer" && change.op === "put" ? [change.record] : [],
-    );
-    return { ...outcome, result };
+    return { ...outcome, result: startedTransfers(outcome.changes) };
   };
 }
 

@@ -11,7 +11,7 @@ import { waitForChange } from "../poll.ts";
 import { nodeNames, oneRef, volumeNames } from "../refs.ts";
 import { truncate, renderTable } from "../render/table.ts";
 import { formatAge, formatBytes } from "../render/units.ts";
-import { printOutcome, waitForTransfer } from "./data.ts";
+import { DELETE_PREVIOUS_FLAG, printOutcome, waitForTransfer } from "./data.ts";
 import { WAIT_FLAGS } from "../wait.ts";
 
 /** The maximum width of a failure message in a table. */
@@ -135,7 +135,12 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
 });
 
 type RestoreFlags = BackupWaitFlags &
-  SourceFlags & { readonly snapshot?: string; readonly node?: string; readonly yes: boolean };
+  SourceFlags & {
+    readonly snapshot?: string;
+    readonly node?: string;
+    readonly yes: boolean;
+    readonly deletePrevious: boolean;
+  };
 
 /** davit volume restore VOLUME */
 export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
@@ -156,12 +161,13 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
       },
       node: { ...NODE_FLAG, brief: "node to restore it to (default: the volume's current node)" },
       ...SOURCE_FLAGS,
+      deletePrevious: DELETE_PREVIOUS_FLAG,
       yes: { kind: "boolean", brief: "do not ask", default: false },
       ...BACKUP_WAIT_FLAGS,
     },
     aliases: { y: "yes" },
   },
-  async func({ snapshot, node, yes, ...flags }, ref) {
+  async func({ snapshot, node, yes, deletePrevious, ...flags }, ref) {
     if (
       !yes &&
       !(await askConfirmation(
@@ -177,6 +183,7 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
       ...(snapshot === undefined ? {} : { snapshot }),
       ...(node === undefined ? {} : { node }),
       ...(from && { from }),
+      ...(deletePrevious ? { deletePrevious } : {}),
     };
     const request = client("POST /v1/volumes/{ref}/restore", { ref, body });
     const requested = await (from === undefined ? request.catch(suggestFrom(`restore ${ref}`)) : request);

@@ -17,6 +17,12 @@ const TARGET_NODE_FLAG = {
   brief: "node to write the data to; needed unless exactly one node has data of this volume",
 };
 
+export const DELETE_PREVIOUS_FLAG = {
+  kind: "boolean",
+  default: false,
+  brief: "if the node has no space for both, delete the previous data for good; scale its services to 0 first",
+} as const;
+
 type NodeFlags = { readonly node?: string };
 
 /** davit volume export VOLUME > FILE */
@@ -91,11 +97,7 @@ export const volumeImport = buildCommand<
         default: false,
         brief: "accept an archive without files, which empties the volume",
       },
-      deletePrevious: {
-        kind: "boolean",
-        default: false,
-        brief: "if the node has no space for both, delete the previous data for good; scale its services to 0 first",
-      },
+      deletePrevious: DELETE_PREVIOUS_FLAG,
       ...TRANSFER_WAIT_FLAGS,
     },
   },
@@ -135,7 +137,11 @@ function printImportSummary(context: CliContext, { name, imported }: VolumeView)
 }
 
 /** davit volume move VOLUME [NODE] */
-export const volumeMove = buildCommand<TransferWaitFlags, [string, string?], CliContext>({
+export const volumeMove = buildCommand<
+  TransferWaitFlags & { readonly deletePrevious: boolean },
+  [string, string?],
+  CliContext
+>({
   docs: {
     brief: "move a volume and its services to another node",
     fullDescription:
@@ -152,15 +158,39 @@ export const volumeMove = buildCommand<TransferWaitFlags, [string, string?], Cli
         },
       ],
     },
-    flags: TRANSFER_WAIT_FLAGS,
+    flags: {
+      deletePrevious: {
+        ...DELETE_PREVIOUS_FLAG,
+        brief: "if NODE has no space for both the data and its old copy, delete the old copy for good",
+      },
+      ...TRANSFER_WAIT_FLAGS,
+    },
   },
-  async func(waitFlags, ref, node) {
+  async func({ deletePrevious, ...waitFlags }, ref, node) {
     const client = await this.client();
-    const volume = await client("POST /v1/volumes/{ref}/move", { ref, body: node === undefined ? {} : { node } });
+    const body = { ...(node === undefined ? {} : { node }), ...(deletePrevious ? { deletePrevious } : {}) };
+    const before = node === undefined ? [] : await client("GET /v1/volumes");
+    const volume = await client("POST /v1/volumes/{ref}/move", { ref, body });
     if (volume.transfer === undefined) return printResult(this, `${volume.name} is on ${volume.nodes.join(", ")}`);
+    await printOldCopies(this, before, volume.transfer.to);
     await waitForTransfer(this, volume, waitFlags);
   },
 });
+
+/** Says what happens to the old copies that the target node of a move had `before` it started. */
+async function printOldCopies(context: CliContext, before: readonly VolumeView[], to: string): Promise<void> {
+  const ids = before.filter(({ oldOn, transfer }) => oldOn?.includes(to) && transfer === undefined).map(({ id }) => id);
+  if (ids.length === 0) return;
+  const client = await context.client();
+  for (const { id, name, oldOn, transfer } of await client("GET /v1/volumes")) {
+    if (!ids.includes(id) || transfer?.to !== to) continue;
+    const outcome =
+      oldOn?.includes(to) === true
+        ? `davit keeps it as a volume ${name}.replaced-ID until davit volume prune`
+        : "davit deletes it to make space";
+    printInfo(context, `${to} has an old copy of ${name}, which may have writes that no other node has: ${outcome}`);
+  }
+}
 
 /**
  * Waits for a volume transfer and prints its progress, then waits for the volume's services. Returns false with

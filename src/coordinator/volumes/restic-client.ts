@@ -36,7 +36,12 @@ export type ResticClient = {
   /** Lists the snapshots, oldest first. */
   readonly snapshots: (target: BackupTarget, options?: { readonly withSizes: boolean }) => Promise<readonly Snapshot[]>;
   /** Restores a snapshot into the staging volume of `volume`, and resolves with its ID once it is on disk. */
-  readonly restore: (target: BackupTarget, volume: string, snapshot: string) => Promise<string>;
+  readonly restore: (
+    target: BackupTarget,
+    volume: string,
+    snapshot: string,
+    mayDeletePrevious?: boolean,
+  ) => Promise<string>;
   /** Restores the newest backup temporarily, compares it with the volume, and deletes the restored data. */
   readonly verify: (target: BackupTarget) => Promise<VerifyResult>;
 };
@@ -68,10 +73,10 @@ export function createResticClient(client: RepositoryClient): ResticClient {
       const snapshots = await listSnapshots(repository);
       return options?.withSizes === true ? await withSizes(repository, snapshots) : snapshots;
     },
-    restore: async (target, volume, wanted) => {
+    restore: async (target, volume, wanted, mayDeletePrevious = false) => {
       const repository = await open(client, target);
       const snapshot = await findSnapshot(repository, wanted);
-      await repository.run("restoreSnapshot", { volume, snapshot });
+      await repository.run("restoreSnapshot", { volume, snapshot, mayDeletePrevious });
       return snapshot.id;
     },
     verify: async (target) => {

@@ -149,7 +149,7 @@ export class VolumeBackupController extends Controller {
       await queue.commit(recordVerification({ id, runId: run.id, nowMs: clock.nowMs(), ...verified }));
       return;
     }
-    const snapshot = await hosts.restore(target, name, run.snapshot ?? "latest");
+    const snapshot = await hosts.restore(target, name, run.snapshot ?? "latest", run.mayDeletePrevious);
     const repository = target.name === name ? target.repositoryText : undefined;
     const staged = { id, runId: run.id, nowMs: clock.nowMs(), snapshot, repository };
     const isConnected = (nodeId: NodeId): boolean => worldOf(queue.state).presence.get(nodeId) === "ready";

@@ -55,7 +55,7 @@ export class DiskFullError extends DavitError {
 
 /** Whether a node's disk has no space for the data of a volume. */
 export function isNoSpaceError(error: unknown): boolean {
-  return error instanceof DavitError && error.kind === "no_space";
+  return error instanceof DavitError && (error.kind === "no_space" || error.kind === "no_space_for_both");
 }
 
 /** Repeats `hint` under the name `wayOut`, which is part of the released JSON formats. */

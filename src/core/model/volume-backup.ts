@@ -37,6 +37,8 @@ export type BackupRun = {
   readonly snapshot?: string;
   /** For a restore: the backups to read instead of the volume's own. */
   readonly source?: BackupSource;
+  /** For a restore: the user has agreed that the volume's data is deleted if the node has no space for both. */
+  readonly mayDeletePrevious?: true;
   /** For a backup: the user has agreed that a new or empty volume displaces the existing backups. */
   readonly isForced?: true;
   /** The number of failed attempts. `message` is the last error, or the reason for waiting. */

@@ -3,7 +3,7 @@
 
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
-import { DAMAGE_ADVICE, isCurrentFailure, isRepositoryDamage } from "../facts/volume-backups.ts";
+import { DAMAGE_ADVICE, isCurrentFailure, isRepositoryDamage, PREVIOUS_DATA_WARNING } from "../facts/volume-backups.ts";
 import { type AgeOf, recoveryAdvice } from "./data-advice.ts";
 import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
@@ -130,6 +130,8 @@ function backupRemedy(name: string, operation: keyof typeof OPERATION_NOUNS, mes
     return "The existing backups are unchanged. Run one of these commands.";
   if (operation === "backup" && message.includes("unable to open config file"))
     return `The repository cannot be opened, and davit does not create it again. Make it reachable, then run davit volume backup ${name}. To start a new one, name another path in x-davit.backup.repository or with --to.`;
+  if (message.includes(PREVIOUS_DATA_WARNING))
+    return "Remove the cause and repeat davit volume restore, before you start the volume's services.";
   if (operation === "restore")
     return "The data of the volume is unchanged. To keep it, do nothing: this warning ends with the next backup, or after a day. To replace it, remove the cause and repeat davit volume restore.";
   return `Remove the cause, then run davit volume backup ${operation === "verify" ? "--verify " : ""}${name}.`;

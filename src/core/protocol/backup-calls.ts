@@ -55,7 +55,12 @@ export type SnapshotResult = {
   readonly notes: readonly string[];
 };
 
-export type RestoreRequest = { readonly volume: string; readonly snapshot: Snapshot };
+export type RestoreRequest = {
+  readonly volume: string;
+  readonly snapshot: Snapshot;
+  /** If true, a restore deletes the volume's files first if the snapshot fits only without them. */
+  readonly mayDeletePrevious?: boolean;
+};
 
 export type VerifyResult = { readonly files: number; readonly bytes: number };
 

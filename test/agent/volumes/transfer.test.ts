@@ -192,6 +192,17 @@ describe("a move is refused", () => {
     expect(to.sh("ls volumes")).toBe("");
   });
 
+  test.each([
+    ["900k", "no_space_for_both"],
+    ["1k", "no_space"],
+  ])("if the target has no space and an old copy of %s, with the error kind %s", async (size, kind) => {
+    mountDisk(to, "size=1m");
+    to.sh(
+      `mkdir -p ${DATA}; head -c ${size} /dev/zero > ${DATA}/old; cat /dev/zero > volumes/other 2>/dev/null || true`,
+    );
+    await expect(checkMove(true)).rejects.toMatchObject({ code: "conflict", kind });
+  });
+
   test("if the target has other data under the volume's name", async () => {
     to.sh(`mkdir -p ${DATA}`);
     await checkMove();

@@ -3,7 +3,7 @@
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterAll, beforeEach, expect, test } from "vitest";
+import { afterAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import type { BackupTarget } from "../../../src/coordinator/volumes/repository-client.ts";
 import { installRestic, newestCommonFormat } from "../../../src/coordinator/volumes/restic-installation.ts";
 import type { BackupHooks } from "../../../src/core/protocol/backup-calls.ts";
@@ -239,6 +239,23 @@ test("a sparse file that is larger than the disk is restored if restic can keep 
   expect(host.sh("ls volumes; echo 0.18.0 >version")).toBe("data");
   await restic.restore(place, "data", "latest");
   expect(host.sh("cat restore-args")).toContain("--sparse");
+});
+
+test("a restore without space for both is refused, unless the user allows deleting the unused previous data", async () => {
+  host.sh(`mv volumes/data .; mount -t tmpfs -o size=10m tmpfs volumes; mv data volumes`);
+  onTestFinished(() => void host.sh("umount -l volumes"));
+  host.sh(`head -c 6M /dev/zero > ${DATA}/large`);
+  await backUp();
+  host.sh("rm -r state");
+  const withoutUsers = localRestic(host, []);
+  await expect(withoutUsers.restore(place, "data", "latest")).rejects.toThrow("add --delete-previous");
+  await expect(withoutUsers.verify(place)).rejects.toThrow(/deletes old copies$/);
+  await expect(restic.restore(place, "data", "latest", true)).rejects.toThrow("container other_app, shop_db uses it");
+  host.sh(`mv ${DATA}/large volumes/other`);
+  await expect(withoutUsers.restore(place, "data", "latest", true)).rejects.toThrow(/deletes old copies$/);
+  expect(host.sh(`cat ${DATA}/top; mv volumes/other ${DATA}/large`)).toBe("1");
+  await withoutUsers.restore(place, "data", "latest", true);
+  expect(host.sh(`ls ${DATA}; ls volumes/davit-incoming-v1/_data`)).toBe("a\nb\nlarge\nlink\ntop");
 });
 
 test("a new repository inside its volume or in memory is refused, and an existing one causes a warning", async () => {

@@ -9,14 +9,17 @@ const RESERVE_SHARE = 0.05;
 const MAX_RESERVE_BYTES = 512 * 1024 * 1024;
 const RESERVE_INODES = 100;
 
-/** Returns the space that a copy may use on the file system of `path`: the free space less a reserve. */
-export async function availableSpace(path: string): Promise<Space> {
+/**
+ * Returns the space that a copy may use on the file system of `path`: the free space less a reserve. `freed` is the space
+ * of files that would be deleted first.
+ */
+export async function availableSpace(path: string, freed: Space = { bytes: 0, inodes: 0 }): Promise<Space> {
   const { bsize, blocks, bavail, files, ffree } = await statfs(path);
   const reserveBytes = Math.min(MAX_RESERVE_BYTES, Math.ceil(blocks * bsize * RESERVE_SHARE));
   return {
-    bytes: Math.max(0, bavail * bsize - reserveBytes),
+    bytes: Math.max(0, bavail * bsize + freed.bytes - reserveBytes),
     // File systems without an inode limit, such as Btrfs, report 0 inodes.
-    inodes: files === 0 ? Number.MAX_SAFE_INTEGER : Math.max(0, ffree - RESERVE_INODES),
+    inodes: files === 0 ? Number.MAX_SAFE_INTEGER : Math.max(0, ffree + freed.inodes - RESERVE_INODES),
   };
 }
 

@@ -1,7 +1,7 @@
 // Defines the commands that request a volume backup, verification or restore, and the updates that record each run's
 // result. A run is a stored record, so it survives a coordinator restart. `VolumeBackupController` executes it. Pure.
 
-import { DAMAGE_ADVICE, failedSpanOf, isRepositoryDamage } from "../../facts/volume-backups.ts";
+import { DAMAGE_ADVICE, failedSpanOf, isRepositoryDamage, PREVIOUS_DATA_WARNING } from "../../facts/volume-backups.ts";
 import { transferOf } from "../../facts/volume-transfers.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import { parseRepository, REPOSITORY_FORMS } from "../../model/backup-repository.ts";
@@ -86,6 +86,7 @@ export type RestoreInput = BackupCommandInput & {
   readonly node?: string | undefined;
   /** The backups to read. Defaults to the volume's own. */
   readonly source?: BackupSource | undefined;
+  readonly deletePrevious?: boolean | undefined;
   readonly isConnected: (id: NodeId) => boolean;
 };
 
@@ -145,7 +146,12 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
       "restore",
     );
     const run = { kind: "restore", nodeId: target.node.id, snapshot, ...(source && { source }) } as const;
-    return requestRun(before, volume, run, context);
+    return requestRun(
+      before,
+      volume,
+      input.deletePrevious === true ? { ...run, mayDeletePrevious: true } : run,
+      context,
+    );
   };
 }
 
@@ -172,12 +178,12 @@ const RUN_PRIORITY: Readonly<Record<BackupOperation, number>> = { verify: 0, bac
 function requestRun(
   before: VolumeBackup,
   volume: Volume,
-  run: Pick<BackupRun, "kind" | "nodeId" | "snapshot" | "source" | "isForced">,
+  run: Pick<BackupRun, "kind" | "nodeId" | "snapshot" | "source" | "isForced" | "mayDeletePrevious">,
   { nowMs, newId }: CommandContext,
 ): CommandOutcome<Volume> {
   const { run: activeRun } = before;
   if (activeRun !== undefined && RUN_PRIORITY[activeRun.kind] >= RUN_PRIORITY[run.kind]) {
-    const fields = ["kind", "snapshot", "nodeId", "source", "isForced"] as const;
+    const fields = ["kind", "snapshot", "nodeId", "source", "isForced", "mayDeletePrevious"] as const;
     if (fields.every((field) => deepEqual(activeRun[field], run[field]))) return unchanged(volume);
     if (activeRun.kind !== "backup" || run.kind !== "backup")
       throw new DavitError("conflict", `${volume.name}: a ${activeRun.kind} of it is under way`, {
@@ -365,11 +371,12 @@ export function recordRunFailure({ id, runId, nowMs }: FinishedRun, message: str
       return changeSet.finish(undefined);
     }
     const rest = withoutRun(before, runId, run.kind);
+    const finalMessage = run.mayDeletePrevious === true ? `${message}. ${PREVIOUS_DATA_WARNING}` : message;
     const record = {
       ...rest,
       lastFailures: {
         ...rest.lastFailures,
-        [run.kind]: { atMs: nowMs, message, ...(madeNoSnapshot && { madeNoSnapshot }) },
+        [run.kind]: { atMs: nowMs, message: finalMessage, ...(madeNoSnapshot && { madeNoSnapshot }) },
       },
     };
     const operation = run.kind === "verify" ? "trial restore" : run.kind;
@@ -377,7 +384,7 @@ export function recordRunFailure({ id, runId, nowMs }: FinishedRun, message: str
       state,
       record,
       `volume.${run.kind}_failed`,
-      (name) => `${operation} of volume ${name}: ${message}`,
+      (name) => `${operation} of volume ${name}: ${finalMessage}`,
     );
   };
 }

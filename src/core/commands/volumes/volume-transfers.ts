@@ -22,7 +22,7 @@ import { claimRestoredRepositories } from "./backup-ownership.ts";
 import { putPin, repin } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
-import { switchData } from "./volumes.ts";
+import { removeStaleData, switchData } from "./volumes.ts";
 import { checkNoPendingDeletion, volumeExists, FIRST_PROTOCOL_WITH_COMMANDS } from "./volume-deletions.ts";
 
 type WorldOf = (state: State) => World;
@@ -80,6 +80,26 @@ export function moveVolume({ ref, node, unsuitableNodes, worldOf }: MoveInput): 
     );
     return changeSet.finish(volume);
   };
+}
+
+/** Wraps a move, so that it first deletes the old copies of its volumes on the target node. */
+export function deletingOldCopies(move: Command<Volume>): Command<Volume> {
+  return (state, context) => {
+    const outcome = move(state, context);
+    const deletions = startedTransfers(outcome.changes).flatMap(({ volumeIds, to }) =>
+      volumeIds.map((id) => removeStaleData(id, to)(state, context)),
+    );
+    return {
+      ...outcome,
+      changes: [...deletions.flatMap(({ changes }) => changes), ...outcome.changes],
+      events: [...deletions.flatMap(({ events }) => events), ...outcome.events],
+    };
+  };
+}
+
+/** Returns the transfers that these changes save. */
+export function startedTransfers(changes: readonly Change[]): readonly VolumeTransfer[] {
+  return changes.flatMap((change) => (change.kind === "volumeTransfer" && change.op === "put" ? [change.record] : []));
 }
 
 function chooseTargetNode(
@@ -276,7 +296,11 @@ export function transferStage({ state, presence }: World, transfer: VolumeTransf
       : `${state.node.get(disconnectedId)?.name ?? "a node"} does not answer`;
   if (reason !== undefined)
     return isLocked === true && from !== undefined ? { kind: "unlock", reason } : { kind: "wait" };
-  if (isLocked !== true) return { kind: "copy" };
+  const deletions = volumeIds.flatMap(
+    (id) => state.volumeDeletion.get(state.volume.get(id)?.name ?? "")?.targets ?? [],
+  );
+  // The data may need the space of an old copy that is being deleted.
+  if (isLocked !== true) return { kind: deletions.some(({ nodeId }) => nodeId === to) ? "wait" : "copy" };
   return { kind: isInUse(state, transfer) ? "wait" : "activate" };
 }
 
@@ -368,7 +392,8 @@ export function completeTransfer(id: VolumeTransfer["id"], keptNames: ReadonlyMa
       const name = keptNames.get(volume.id);
       if (name !== undefined && !volumeExists(state, name))
         recordReplacedData(changeSet, volume, { id: newId(), name, nodeId: to, atMs: startedAtMs });
-      const note = name === undefined ? "" : `; its previous data stays as volume ${name} until davit volume prune`;
+      const kept = from === undefined ? "its previous data" : `the old copy on ${toName}`;
+      const note = name === undefined ? "" : `; ${kept} stays as volume ${name} until davit volume prune`;
       changeSet.event(
         from === undefined
           ? transferEvent(volume, "volume.imported", `volume ${volume.name} has its new data on ${toName}${note}`)

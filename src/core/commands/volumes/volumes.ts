@@ -94,12 +94,15 @@ function removeSingleVolume(
   });
 }
 
-/** Deletes a volume's stale data, which was abandoned or left behind by a move. The current data is kept. */
-export function removeStaleData(ref: string): Command<Volume> {
+/**
+ * Deletes a volume's stale data, which was abandoned or left behind by a move, on one node or on all. The current data is
+ * kept.
+ */
+export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volume> {
   return (state, { nowMs }) => {
     const volume = findByNameOrId("volume", state.volume.values(), ref);
     const pin = state.volumePin.get(volume.id);
-    const staleNodeIds = staleDataNodesOf(state, volume);
+    const staleNodeIds = staleDataNodesOf(state, volume).filter((nodeId) => nodeId === (onlyNodeId ?? nodeId));
     if (pin === undefined || staleNodeIds.length === 0) return unchanged(volume);
     checkStaleDataIsSpare(state, volume);
     const {

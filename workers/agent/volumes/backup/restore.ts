@@ -8,7 +8,8 @@ import type { VolumeId } from "../../../../src/core/model/ids.ts";
 import { stagingName } from "../../../../src/core/model/staging-volume.ts";
 import type { RestoreRequest, VerifyResult } from "../../../../src/core/protocol/backup-calls.ts";
 import { listFirstItems } from "../../../../src/core/protocol/restic-output.ts";
-import { availableSpace } from "../space.ts";
+import { checkUnused, deletePreviousData } from "../previous-data.ts";
+import { availableSpace, usedSpace } from "../space.ts";
 import { createStaging, discardStaging } from "../staging.ts";
 import { dataPathOf } from "./back-up.ts";
 import { findDifferences } from "./compare.ts";
@@ -28,7 +29,7 @@ export async function restoreSnapshot(restic: Restic, request: RestoreRequest): 
   const staging = stagingName("incoming", access.volumeId as VolumeId);
   try {
     const path = await createStaging(host, staging);
-    await restoreInto(restic, request, path, []);
+    await restoreInto(restic, request, path, "restore");
     const { exitCode, errorTail } = await host.run(["sync", "-f", path], { signal });
     if (exitCode !== 0) throw new DavitError("unavailable", `cannot write the restored data to disk: ${errorTail}`);
   } catch (error) {
@@ -46,7 +47,7 @@ export async function verifySnapshot(restic: Restic, request: RestoreRequest): P
   await host.volumes.remove(trial);
   try {
     const { path: restoredPath } = await host.volumes.create(trial, { "davit.cluster": host.clusterId });
-    await restoreInto(restic, request, restoredPath, ["--verify"]);
+    await restoreInto(restic, request, restoredPath, "verify");
     const unchangedSinceMs = snapshot.atMs - CLOCK_TICK_MS;
     const differences = await findDifferences({ volumePath, restoredPath, unchangedSinceMs, signal });
     if (differences.length > 0)
@@ -61,15 +62,13 @@ export async function verifySnapshot(restic: Restic, request: RestoreRequest): P
   }
 }
 
-async function restoreInto(
-  restic: Restic,
-  request: RestoreRequest,
-  path: string,
-  flags: readonly string[],
-): Promise<void> {
+type Purpose = "restore" | "verify";
+
+async function restoreInto(restic: Restic, request: RestoreRequest, path: string, purpose: Purpose): Promise<void> {
   const { id } = request.snapshot;
   const keepsHoles = await restic.isAtLeast(FIRST_VERSION_WITH_SPARSE);
-  await checkRoom(restic, request, path, keepsHoles);
+  await ensureRoom(restic, request, path, { purpose, keepsHoles });
+  const flags = purpose === "verify" ? ["--verify"] : [];
   const parent = dirname(path);
   const expectedNames = await readdir(parent);
   const result = await restic.run(["restore", id, ...flags, ...(keepsHoles ? ["--sparse"] : []), "--target", parent]);
@@ -83,25 +82,37 @@ async function restoreInto(
 }
 
 /** The size of a snapshot includes the holes of sparse files. They are estimated from the volume's present files. */
-async function checkRoom(
-  restic: Restic,
-  { volume, snapshot }: RestoreRequest,
+async function ensureRoom(
+  { host }: Restic,
+  { volume, snapshot, mayDeletePrevious }: RestoreRequest,
   path: string,
-  keepsHoles: boolean,
+  { purpose, keepsHoles }: { readonly purpose: Purpose; readonly keepsHoles: boolean },
 ): Promise<void> {
   const { bytes = 0 } = snapshot;
   const { bytes: roomBytes } = await availableSpace(path);
   if (bytes <= roomBytes) return;
-  const volumePath = (await restic.host.volumes.inspect(volume))?.path;
+  const volumePath = (await host.volumes.inspect(volume))?.path;
   const holeBytes = volumePath === undefined ? 0 : (await measureFiles(volumePath)).holeBytes;
-  const fitsWithHoles = bytes - holeBytes <= roomBytes;
-  if (fitsWithHoles && keepsHoles) return;
-  const remedy = fitsWithHoles
-    ? "This restic fills the holes of sparse files: install restic 0.15 or newer as /usr/local/bin/restic"
-    : "Free some space there";
+  const neededBytes = keepsHoles ? bytes - holeBytes : bytes;
+  if (neededBytes <= roomBytes) return;
+  const fitsAlone =
+    purpose === "restore" &&
+    volumePath !== undefined &&
+    neededBytes <= (await availableSpace(path, await usedSpace(volumePath))).bytes;
+  if (fitsAlone && mayDeletePrevious === true) {
+    await checkUnused(host, volume);
+    return await deletePreviousData(host, volume);
+  }
+  const remedy =
+    bytes - holeBytes <= roomBytes
+      ? "This restic fills the holes of sparse files: install restic 0.15 or newer as /usr/local/bin/restic"
+      : "Free some space there; davit volume prune deletes old copies";
+  const alternative = fitsAlone
+    ? ". Or scale the volume's services to 0 and add --delete-previous, which deletes its present data on that node for good"
+    : "";
   throw new DavitError(
     "conflict",
-    `the disk has room for ${Math.floor(roomBytes / MEBIBYTE)} MiB, and the data needs ${Math.ceil(bytes / MEBIBYTE)} MiB. ${remedy}`,
+    `the disk has room for ${Math.floor(roomBytes / MEBIBYTE)} MiB, and the data needs ${Math.ceil(bytes / MEBIBYTE)} MiB. ${remedy}${alternative}`,
   );
 }
 

@@ -1,13 +1,14 @@
 // Exports a volume as a tar archive, and unpacks an imported archive into a staging volume.
 
 import { chmod, chown, stat } from "node:fs/promises";
-import { DavitError } from "../../../../src/core/model/errors.ts";
+import type { DavitError } from "../../../../src/core/model/errors.ts";
 import { scriptArgv } from "../../../../src/ssh/script.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
+import { checkUnused, deletePreviousData } from "../previous-data.ts";
 import { mustRunProgram, programError, runProgram } from "../program.ts";
 import { createStaging, discardStaging } from "../staging.ts";
 import { isDiskFull, isHarmless } from "./file-errors.ts";
-import { activeUsersOf, dataPathOf, isSpaceUsedUp, noSpaceError } from "./volume-access.ts";
+import { dataPathOf, isSpaceUsedUp, noSpaceError } from "./volume-access.ts";
 import withoutUserNamesScript from "./without-user-names.sh" with { type: "text" };
 
 /** The extended attributes that programs set. Those of the host's security policies are not copied. */
@@ -60,13 +61,7 @@ export const importArchive: VolumeOperation<"importArchive"> = async (context, r
     await checkUnused(context, volume);
     isPreviousDataDeleted = true;
     await context.output(Uint8Array.of(1));
-    await mustRunProgram("cannot delete the previous data", [
-      "find",
-      await dataPathOf(context, volume),
-      "-mindepth",
-      "1",
-      "-delete",
-    ]);
+    await deletePreviousData(context, volume);
   };
   try {
     const path = await createStaging(context, staging);
@@ -110,14 +105,6 @@ function noSpaceForBothError(): DavitError {
     "the archive does not fit beside the volume's data, so nothing was changed",
     "free space on the node; davit volume prune deletes old copies. Or scale the volume's services to 0 and add --delete-previous (API: deletePrevious=1), which deletes the present data for good",
   );
-}
-
-async function checkUnused(context: OperationContext, volume: string): Promise<void> {
-  const names = (await activeUsersOf(context, volume)).map(({ name }) => name);
-  if (names.length > 0)
-    throw new DavitError("conflict", `cannot delete the previous data: container ${names.join(", ")} uses it`, {
-      hint: "scale the volume's services to 0 first: davit service scale SERVICE=0",
-    });
 }
 
 /** The result only informs the user, so files that cannot be listed are left out. */

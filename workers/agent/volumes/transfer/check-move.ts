@@ -3,12 +3,13 @@
 
 import { opendir } from "node:fs/promises";
 import { dirname } from "node:path";
-import { DavitError } from "../../../../src/core/model/errors.ts";
+import { DavitError, isNoSpaceError, reasonOf } from "../../../../src/core/model/errors.ts";
+import type { CopyNames, Space } from "../../../../src/core/protocol/volume-transfer-calls.ts";
 import { hasHistory } from "../has-history.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
-import { usedSpace } from "../space.ts";
+import { availableSpace, usedSpace } from "../space.ts";
 import { createStaging, discardStaging } from "../staging.ts";
-import { activeUsersOf, checkSpace, dataPathOf } from "./volume-access.ts";
+import { activeUsersOf, checkSpace, dataPathOf, FREE_SPACE_HINT } from "./volume-access.ts";
 
 export const checkMoveSource: VolumeOperation<"checkMoveSource"> = async (context, { volume }) => {
   await checkNoUnmanagedUsers(context, volume);
@@ -26,9 +27,26 @@ export const checkMoveTarget: VolumeOperation<"checkMoveTarget"> = async (contex
     needed.bytes += Math.max(0, size.bytes - (staged?.bytes ?? 0));
     needed.inodes += Math.max(0, size.inodes - (staged?.inodes ?? 0));
   }
-  await checkSpace(await volumesDiskPath(context), needed);
+  const diskPath = await volumesDiskPath(context);
+  await checkSpace(diskPath, needed).catch(async (cause: unknown) => {
+    const available = await availableSpace(diskPath, await previousDataSpace(context, volumes));
+    if (!isNoSpaceError(cause) || needed.bytes > available.bytes || needed.inodes > available.inodes) throw cause;
+    throw new DavitError("conflict", reasonOf(cause), { kind: "no_space_for_both", hint: FREE_SPACE_HINT, cause });
+  });
   return null;
 };
+
+/** Returns the space of the data that this node already has of these volumes. */
+async function previousDataSpace(context: OperationContext, volumes: readonly CopyNames[]): Promise<Space> {
+  const total = { bytes: 0, inodes: 0 };
+  for (const { volume } of volumes) {
+    const path = (await context.volumes.inspect(volume))?.path;
+    const used = path === undefined ? undefined : await usedSpace(path, context.signal);
+    total.bytes += used?.bytes ?? 0;
+    total.inodes += used?.inodes ?? 0;
+  }
+  return total;
+}
 
 /** Returns a path on the file system on which Docker creates volumes. */
 async function volumesDiskPath(context: OperationContext): Promise<string> {

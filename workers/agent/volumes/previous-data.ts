@@ -1,0 +1,21 @@
+// Deletes the files of a volume to make space for an import or a restore. Only `--delete-previous` allows that.
+
+import { DavitError } from "../../../src/core/model/errors.ts";
+import type { VolumeHost } from "./operation.ts";
+import { mustRunProgram } from "./program.ts";
+import { activeUsersOf, dataPathOf } from "./transfer/volume-access.ts";
+
+/** Rejects with `conflict` if a container uses the volume. */
+export async function checkUnused(host: VolumeHost, volume: string): Promise<void> {
+  const names = (await activeUsersOf(host, volume)).map(({ name }) => name);
+  if (names.length > 0)
+    throw new DavitError("conflict", `cannot delete the previous data: container ${names.join(", ")} uses it`, {
+      hint: "scale the volume's services to 0 first: davit service scale SERVICE=0",
+    });
+}
+
+/** Call `checkUnused` first. */
+export async function deletePreviousData(host: VolumeHost, volume: string): Promise<void> {
+  const argv = ["find", await dataPathOf(host, volume), "-mindepth", "1", "-delete"];
+  await mustRunProgram("cannot delete the previous data", argv);
+}
