@@ -6,6 +6,7 @@ import type { Command } from "../../core/commands/command.ts";
 import type { IfMatch } from "../../core/commands/change-set.ts";
 import { resolveBackupSource } from "../../core/commands/volumes/backup-sources.ts";
 import { chooseReaderNode } from "../../core/commands/volumes/due-backups.ts";
+import { repositoryCheckFailure } from "../../core/commands/volumes/repository-checks.ts";
 import { ifUnchanged } from "../../core/commands/if-match.ts";
 import { findByNameOrId } from "../../core/commands/resolve.ts";
 import {
@@ -133,7 +134,7 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
   const failures = Object.entries(failuresByKind).map(([kind, { atMs, message }]) => {
     return { kind: kind as BackupRun["kind"], at: iso(atMs), message };
   });
-  const obstacles = backupObstacles(state, volume);
+  const obstacles = [...backupObstacles(state, volume), repositoryCheckFailure(state, volume) ?? []].flat();
   return {
     ...optionalField("repository", repositoryOf(volume, record)),
     ...(obstacles.length === 0 ? {} : { obstacles }),

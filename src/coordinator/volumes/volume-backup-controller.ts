@@ -25,6 +25,12 @@ import {
   startDueBackups,
 } from "../../core/commands/volumes/due-backups.ts";
 import {
+  isRepositoryCheckDue,
+  listingFailure,
+  recordRepositoryCheck,
+  repositoryCheckKey,
+} from "../../core/commands/volumes/repository-checks.ts";
+import {
   recordRestoreStaged,
   recordBackup,
   backupOf,
@@ -39,7 +45,7 @@ import type { NodeId, VolumeId } from "../../core/model/ids.ts";
 import type { Volume } from "../../core/model/records.ts";
 import type { SecretValue } from "../../core/model/secret.ts";
 import type { BackupRun, BackupSource, FailedBackups, Snapshot } from "../../core/model/volume-backup.ts";
-import type { State } from "../../core/model/world.ts";
+import { applyChanges, copyState, type State } from "../../core/model/world.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import type { BackupTarget } from "./repository-client.ts";
@@ -86,6 +92,7 @@ export class VolumeBackupController extends Controller {
     const startDue = startDueBackups({ worldOf, nowMs, nextRunTime, newId });
     if (startDue(queue.state).changes.length > 0) await queue.commit(startDue);
     this.#startRuns();
+    this.#startChecks(nowMs);
     return Math.max(MIN_DELAY_MS, Math.min(CHECK_INTERVAL_MS, nextDueMs(queue.state, nowMs) - nowMs));
   }
 
@@ -120,6 +127,42 @@ export class VolumeBackupController extends Controller {
       else if (run.message !== stage.reason)
         this.jobs.run(`${id} waits`, async () => void (await queue.commit(recordWaitReason(id, run.id, stage.reason))));
     }
+  }
+
+  /** Checks repositories from the node that will make the backups. Old agents are not checked. */
+  #startChecks(nowMs: number): void {
+    const { queue, worldOf } = this.context;
+    const { state } = queue;
+    for (const volume of state.volume.values()) {
+      const [nodeId] = state.volumePin.get(volume.id)?.nodeIds ?? [];
+      if (nodeId === undefined || !isRepositoryCheckDue(state, volume, nowMs)) continue;
+      const stage = repositoryStage(worldOf(state), backupOf(state, volume.id), nodeId, "write");
+      if (stage.kind === "proceed" && outdatedNodeOf(state, stage) === undefined)
+        this.jobs.run(`${volume.id} check`, () => this.#checkRepository(stage));
+    }
+  }
+
+  /** Only reads. A repository that is created now would fix a password that the user may still want to choose. */
+  async #checkRepository(stage: ReadyStage): Promise<undefined> {
+    const { queue, clock } = this.context;
+    const { hosts, newPassword, commandContext } = this.#input;
+    const { volume } = stage;
+    const [before, key = ""] = [backupOf(queue.state, volume.id), repositoryCheckKey(queue.state, volume)];
+    const repository = volume.backup?.repository ?? "";
+    let failure: string | undefined;
+    try {
+      // The first backup would generate the default password. This one is not saved.
+      const state = copyState(queue.state);
+      if (volume.backup?.password === undefined)
+        applyChanges(state, ensureDefaultPassword(state, newPassword(PASSWORD_SECRET), commandContext()).changes);
+      const snapshots = await hosts.snapshots(this.#targetOf(stage, state));
+      const complete = snapshots.filter(({ isIncomplete }) => isIncomplete !== true);
+      failure = foreignBackupsRefusal(before, { volume: volume.name, repository }, complete);
+    } catch (error) {
+      failure = listingFailure(before, repository, reasonOf(error));
+    }
+    if (this.isStopped) return;
+    await queue.commit(recordRepositoryCheck(before, { key, atMs: clock.nowMs(), ...(failure && { failure }) }));
   }
 
   async #runStage(id: VolumeId, run: BackupRun, stage: BackupStage): Promise<Retry | undefined> {
@@ -222,14 +265,18 @@ export class VolumeBackupController extends Controller {
     throw new DavitError("unavailable", reasons.join("; "));
   }
 
-  #targetOf({ volume, ...route }: ReadyStage): Target {
-    const record = backupOf(this.context.queue.state, volume.id);
+  #targetOf({ volume, ...route }: ReadyStage, state = this.context.queue.state): Target {
+    const record = backupOf(state, volume.id);
     const access = repositoryAccess(repositoryOf(volume, record) ?? "", volume);
-    return this.#sourceTarget({ ...access, volume: volume.name }, route, volume.id);
+    return this.#sourceTarget({ ...access, volume: volume.name }, route, volume.id, state);
   }
 
-  #sourceTarget(source: BackupSource, route: Omit<ReadyStage, "volume">, volumeId: string): Target {
-    const { state } = this.context.queue;
+  #sourceTarget(
+    source: BackupSource,
+    route: Omit<ReadyStage, "volume">,
+    volumeId: string,
+    state = this.context.queue.state,
+  ): Target {
     const { node, repository, repositoryNode } = route;
     return {
       node,

@@ -107,6 +107,8 @@ export type VolumeBackup = {
   readonly lastVerification?: { readonly atMs: number; readonly files: number; readonly bytes: number };
   /** The error of each operation whose last run failed. */
   readonly lastFailures?: Readonly<Partial<Record<BackupOperation, RunFailure>>>;
+  /** The last check of the repository. `key` identifies the settings and secrets that it was made with. */
+  readonly repositoryCheck?: { readonly key: string; readonly atMs: number; readonly failure?: string };
   /** The next scheduled backup and verification. */
   readonly nextRuns?: Readonly<Partial<Record<"backup" | "verify", NextScheduledRun>>>;
 };

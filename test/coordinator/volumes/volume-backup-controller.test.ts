@@ -3,6 +3,7 @@
 import { randomBytes } from "node:crypto";
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { volumeBackupView } from "../../../src/api/volumes/volume-backups.ts";
 import { createSecretSealer } from "../../../src/auth/secret-values.ts";
 import { unseal } from "../../../src/auth/seal.ts";
 import type { BackupTarget } from "../../../src/coordinator/volumes/repository-client.ts";
@@ -30,6 +31,7 @@ class Scenario {
   readonly repositories = new Set<string>();
   readonly snapshots: Snapshot[] = [];
   refusesEmpty = false;
+  listingError = "unable to open config file";
   restoredFrom: BackupTarget | undefined;
   readonly #fates: CallOutcome[];
   readonly context = controllerContext(this.clock, this.shop.world);
@@ -72,7 +74,7 @@ class Scenario {
         },
         snapshots: async ({ repository }) => {
           if (repository.kind === "directory" && this.repositories.has(repository.path)) return this.snapshots;
-          throw new Error("unable to open config file");
+          throw new Error(this.listingError);
         },
         verify: async () => ({ files: 1, bytes: 5 }),
       },
@@ -156,7 +158,7 @@ test.each([
 
 test("when neither a volume's previous backup repository nor its new one can be read, the restore's error names both", async () => {
   const { context } = await restoreAfterChange("/new", []);
-  expect(context.events.at(-1)?.message).toMatch(/\/old \(has the last backup\): unable .*; \/new: unable/);
+  expect(context.events.find(({ type }) => type === "volume.restore_failed")?.message).toMatch(/\/old \(has the last backup\): unable .*; \/new: unable/);
 });
 
 test("a volume restore receives the time span in which backups failed, even if davit 0.2.0 recorded the failure", async () => {
@@ -220,4 +222,50 @@ test("a volume that starts empty after its data was given up is not backed up ov
   story.shop.remove(story.shop.dataNode);
   story.shop.forget();
   expect(await story.backUp()).toContain("the volume is new");
+});
+
+/** Sets the volume's repository as a deployment does, and returns the obstacles that are known a minute later. */
+async function obstaclesAfterDeployment(story: Scenario, repository: string): Promise<string> {
+  const { state } = story.shop.world;
+  const [stored = expect.fail("no volume")] = state.volume.values();
+  const volume = { ...stored, backup: { repository } };
+  state.volume.set(volume.id, volume);
+  await story.clock.advance(60_000);
+  return volumeBackupView(state, volume)?.obstacles?.join() ?? "";
+}
+
+test.each([
+  ["Stat: Access Denied.", true],
+  ["Stat: The AWS Access Key Id you provided does not exist in our records.", true],
+  ["Stat: The specified key does not exist.", false],
+  ["Stat: The specified bucket does not exist", false],
+  ["Lstat: file does not exist", false],
+  ["stat /mnt/data/config: no such file or directory", false],
+])("after a deployment, the repository's answer '%s' is reported: %s", async (reason, isReported) => {
+  const story = new Scenario([]);
+  story.listingError = `Fatal: unable to open config file: ${reason}`;
+  expect(await obstaclesAfterDeployment(story, "/mnt")).toBe(
+    isReported ? `/mnt cannot be read: ${story.listingError}` : "",
+  );
+  expect([story.repositories.size, story.shop.world.state.secret.size]).toEqual([0, 0]);
+});
+
+test("a failed check of a repository ends with new settings, or when a later check succeeds", async () => {
+  const story = new Scenario([]);
+  story.repositories.add("/good");
+  expect(await obstaclesAfterDeployment(story, "/bad")).toContain("/bad cannot be read");
+  expect(await obstaclesAfterDeployment(story, "/good")).toBe("");
+  expect(await obstaclesAfterDeployment(story, "/bad")).toContain("/bad cannot be read");
+  story.repositories.add("/bad");
+  await story.clock.advance(900_000);
+  expect(await obstaclesAfterDeployment(story, "/bad")).toBe("");
+});
+
+test("a new volume over earlier backups is reported soon after its deployment, until the user decides", async () => {
+  const story = volumeAfterMistake();
+  story.repositories.add("/mnt");
+  expect(await obstaclesAfterDeployment(story, "/mnt")).toContain("has 1 backup of an earlier data");
+  expect(story.context.events.map(({ type }) => type)).toEqual(["volume.backup_blocked"]);
+  await story.backUp({ force: true });
+  expect(await obstaclesAfterDeployment(story, "/mnt")).toBe("");
 });

@@ -257,11 +257,13 @@ export function recordBackup(backup: CompletedBackup): Update {
       failedSpan: _span,
       untaggedSnapshotIds: _untagged,
       inheritedSnapshot: _inherited,
+      repositoryCheck,
       ...rest
     } = withoutRun(backupOf(state, id), runId, "backup");
     const before = rest.usedSettings?.repository === usedSettings.repository ? rest : withoutDamage(rest);
     const record = {
       ...before,
+      ...(repositoryCheck && { repositoryCheck: { key: repositoryCheck.key, atMs: nowMs } }),
       usedSettings,
       lastBackup: { atMs: nowMs, snapshot, bytes, ...(warnings.length === 0 ? {} : { warnings }) },
       ...(untaggedSnapshotIds.length === 0 ? {} : { untaggedSnapshotIds }),

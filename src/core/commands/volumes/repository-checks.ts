@@ -1,0 +1,74 @@
+// Decides when a volume's backup repository is checked, and records the result. The check shows wrong credentials, or the
+// backups of an earlier volume, soon after a deployment instead of at the first scheduled backup. Pure.
+
+import { backupObstacles } from "../../facts/backup-obstacles.ts";
+import type { Volume } from "../../model/records.ts";
+import type { VolumeBackup } from "../../model/volume-backup.ts";
+import type { State } from "../../model/world.ts";
+import { ChangeSet } from "../change-set.ts";
+import { type CommandOutcome, unchanged } from "../command.ts";
+import { secretNamed } from "../stacks/stack-secrets.ts";
+import { ownsRepository } from "./backup-ownership.ts";
+import { repositoryAccess } from "./backup-secrets.ts";
+import { backupOf, volumeEvent } from "./volume-backups.ts";
+
+/** A failed check is repeated rarely, because servers block clients whose logins keep failing. */
+const RECHECK_INTERVAL_MS = 900_000;
+
+/** Matches restic's errors for a place that can be read and has no repository yet. */
+const NO_REPOSITORY_PATTERN =
+  /config.*no such file or directory|(file|repository|specified key|specified bucket) does not exist/i;
+
+/** Returns a text that changes with everything that a check depends on. Undefined without backup settings. */
+export function repositoryCheckKey(state: State, volume: Volume): string | undefined {
+  if (volume.backup === undefined || volume.perReplica === true) return undefined;
+  const { repository, password, sshKey, secretEnv = {} } = repositoryAccess(volume.backup.repository, volume);
+  const secrets = [password, sshKey, ...Object.values(secretEnv)].map((name) => {
+    const secret = name === undefined ? undefined : secretNamed(state, name);
+    return secret && [secret.id, secret.index];
+  });
+  const isOwn = ownsRepository(backupOf(state, volume.id), repository);
+  return JSON.stringify([repository, Object.keys(secretEnv), secrets, isOwn]);
+}
+
+/** No check is needed while a backup, or the failure of one, gives the same information. */
+export function isRepositoryCheckDue(state: State, volume: Volume, nowMs: number): boolean {
+  const key = repositoryCheckKey(state, volume);
+  const { repositoryCheck: check, run, lastFailures } = backupOf(state, volume.id);
+  if (key === undefined || run !== undefined || lastFailures?.backup !== undefined) return false;
+  const isCurrent =
+    check?.key === key && (check.failure === undefined || Math.abs(nowMs - check.atMs) < RECHECK_INTERVAL_MS);
+  return !isCurrent && backupObstacles(state, volume).length === 0;
+}
+
+/** Returns why the next backup would fail, if the check of the current settings has found a reason. */
+export function repositoryCheckFailure(state: State, volume: Volume): string | undefined {
+  const { repositoryCheck: check, lastFailures } = backupOf(state, volume.id);
+  if (check?.failure === undefined || lastFailures?.backup !== undefined) return undefined;
+  return check.key === repositoryCheckKey(state, volume) ? check.failure : undefined;
+}
+
+/** Returns undefined if the error only means that the first backup has yet to create the repository. */
+export function listingFailure({ usedSettings }: VolumeBackup, repository: string, reason: string): string | undefined {
+  if (usedSettings?.repository !== repository && NO_REPOSITORY_PATTERN.test(reason)) return undefined;
+  return `${repository} cannot be read: ${reason}`;
+}
+
+/** `before` is the record at the start of the check. The result is dropped if a backup or restore has begun since. */
+export function recordRepositoryCheck(
+  before: VolumeBackup,
+  check: NonNullable<VolumeBackup["repositoryCheck"]>,
+): (state: State) => CommandOutcome<void> {
+  return (state) => {
+    const [volume, record] = [state.volume.get(before.id), backupOf(state, before.id)];
+    const hasRun = record.run !== undefined || record.lastBackup?.atMs !== before.lastBackup?.atMs;
+    if (volume === undefined || hasRun || repositoryCheckKey(state, volume) !== check.key) return unchanged(undefined);
+    const changeSet = new ChangeSet();
+    changeSet.change({ op: "put", kind: "volumeBackup", record: { ...record, repositoryCheck: check } });
+    if (check.failure !== undefined && repositoryCheckFailure(state, volume) === undefined)
+      changeSet.event(
+        volumeEvent(volume, "volume.backup_blocked", `volume ${volume.name} cannot be backed up: ${check.failure}`),
+      );
+    return changeSet.finish(undefined);
+  };
+}
