@@ -6,6 +6,7 @@
 import { shouldAutoPromote, autoPromote } from "../../core/commands/volumes/promote-volume-replica.ts";
 import {
   planVolumeReplicas,
+  recordActivationFailure,
   recordReplicaStaged,
   recordReplicaFailure,
   recordReplicaSynced,
@@ -111,7 +112,7 @@ export class VolumeReplicaController extends Controller {
    * staged.
    */
   async #runStage(state: State, replica: VolumeReplica, stage: ReplicaStage): Promise<Retry | undefined> {
-    const { queue, log, clock } = this.context;
+    const { queue, log, clock, worldOf } = this.context;
     const to = state.node.get(replica.nodeId);
     const volumes = replica.volumeIds.flatMap((id) => state.volume.get(id) ?? []);
     if (to === undefined || stage.kind === "wait") return undefined;
@@ -125,6 +126,10 @@ export class VolumeReplicaController extends Controller {
       const reason = reasonOf(error);
       log.warn("cannot sync the replica of a volume", { volume: volumes[0]?.name ?? replica.id, reason });
       const nowMs = clock.nowMs();
+      if (queue.state.volumeReplica.get(replica.id)?.stagedAtMs !== undefined) {
+        await queue.commit(recordActivationFailure(replica, { reason, nowMs, worldOf }));
+        return { reason };
+      }
       await queue.commit(recordReplicaFailure(replica, { reason, isNodeFull: isNoSpaceError(error), nowMs }));
       if (queue.state.volumeReplica.get(replica.id)?.gaveUpAtMs === nowMs)
         for (const { id } of volumes) await this.#input.hosts.discard(to, id);

@@ -31,6 +31,8 @@ class Hosts {
   staged: { version: number; isMixed: boolean } | undefined;
   copy: number | undefined;
   fullNodeIds: readonly string[] = [];
+  /** If set, the node refuses activations, and this counts them. */
+  refusals: number | undefined;
   readonly #call: (what: string) => Promise<void>;
 
   constructor(call: (what: string) => Promise<void>) {
@@ -38,6 +40,7 @@ class Hosts {
   }
 
   async activate(): Promise<void> {
+    if (this.refusals !== undefined) throw new Error(`refusal ${++this.refusals}`);
     if (this.staged !== undefined) {
       expect(this.staged.isMixed, "only a copy of one moment takes the earlier one's place").toBe(false);
       this.copy = this.staged.version;
@@ -155,6 +158,25 @@ test("after three failures a replica sync is given up with an event, its partial
   await story.wait(300_000);
   await story.wait(10_000);
   expect([story.record?.snapshotAtMs, story.record?.failure]).toEqual([expect.any(Number), undefined]);
+  story.stop();
+});
+
+test("an activation that keeps failing is given up after three attempts, unless the source is lost", async () => {
+  const story = new Scenario();
+  const { hosts, shop } = story;
+  await story.wait(10_000);
+  const { snapshotAtMs } = story.record ?? {};
+  hosts.refusals = 0;
+  for (let turn = 0; turn < 50 && story.record?.gaveUpAtMs === undefined; turn++) await story.wait(10_000);
+  await story.wait(60_000);
+  expect([hosts.refusals, story.record?.snapshotAtMs, story.record?.stagedAtMs]).toEqual([3, snapshotAtMs, undefined]);
+  expect(story.context.events.at(-1)?.message).toContain("is given up until the next sync: refusal 3");
+  for (let turn = 0; turn < 200 && story.record?.stagedAtMs === undefined; turn++) await story.wait(2_000);
+  shop.world.lose(shop.dataNode);
+  for (let turn = 0; turn < 6; turn++) await story.wait(10_000);
+  hosts.refusals = undefined;
+  await story.wait(70_000);
+  expect([hosts.staged, story.record?.failure]).toEqual([undefined, undefined]);
   story.stop();
 });
 

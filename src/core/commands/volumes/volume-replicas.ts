@@ -224,7 +224,7 @@ export type SyncFailure = { readonly reason: string; readonly isNodeFull: boolea
 
 /**
  * Records a failed attempt. The sync is given up after MAX_FAILED_TRIES, or at once if the node has no space, and a new
- * one starts later. Data that is completely staged is never given up, because its activation may be half done.
+ * one starts later. Completely staged data is kept; `recordActivationFailure` limits its attempts.
  */
 export function recordReplicaFailure(replica: VolumeReplica, { reason, isNodeFull, nowMs }: SyncFailure): Update {
   return updateReplica(replica, ({ failedTries: earlierTries = 0, ...existing }, changeSet, state) => {
@@ -242,6 +242,43 @@ export function recordReplicaFailure(replica: VolumeReplica, { reason, isNodeFul
     const { nodeId, fullNodeIds = [] } = existing;
     return { ...record, fullNodeIds: fullNodeIds.includes(nodeId) ? [nodeId] : [...fullNodeIds, nodeId] };
   });
+}
+
+export type ActivationFailure = {
+  readonly reason: string;
+  readonly nowMs: number;
+  readonly worldOf: (state: State) => World;
+};
+
+/**
+ * Records a failed attempt to activate staged data. After MAX_FAILED_TRIES the sync is given up, and a later one starts
+ * from the staged data. While the source is unavailable the attempts go on, because that data is then the newest there is.
+ */
+export function recordActivationFailure(replica: VolumeReplica, { reason, nowMs, worldOf }: ActivationFailure): Update {
+  return (state) => {
+    const from = primaryNodeOf(state, replica);
+    const hasSource =
+      from !== undefined &&
+      worldOf(state).presence.get(from) === "ready" &&
+      replica.volumeIds.every((id) => isSyncSource(state, state.volume.get(id)));
+    const { failedTries = 0, isAbandoned } = state.volumeReplica.get(replica.id) ?? {};
+    if (failedTries + 1 < MAX_FAILED_TRIES || !hasSource || isAbandoned === true)
+      return recordReplicaFailure(replica, { reason, isNodeFull: false, nowMs })(state);
+    return updateReplica(replica, (existing, changeSet) => {
+      const { stagedAtMs: _staged, stagedHistories: _histories, failedTries: _tries, snapshotAtMs, ...rest } = existing;
+      if (existing.gaveUpAtMs === undefined)
+        addReplicaEvents(
+          state,
+          changeSet,
+          existing,
+          "volume.copy_failed",
+          `is given up until the next sync: ${reason}`,
+        );
+      // Some volumes of a group may have the new data already. Volumes of different moments must not be promoted together.
+      const snapshot = existing.volumeIds.length > 1 || snapshotAtMs === undefined ? {} : { snapshotAtMs };
+      return { ...rest, ...snapshot, failure: reason, gaveUpAtMs: nowMs };
+    })(state);
+  };
 }
 
 function addReplicaEvents(
