@@ -113,6 +113,8 @@ const volumeDeletionSchema = z
     stack: optional(text),
     /** Set if the volume still exists and only its stale data is deleted. Absent if the volume was removed. */
     isKept: optional(z.literal(true)),
+    /** Set if `volume` is a Docker volume with the partial data of a move, a restore or a second copy that has ended. */
+    isPartial: optional(z.literal(true)),
     askedAt: z.iso.datetime(),
     /** The nodes that still have data to delete. */
     nodes: z.array(
@@ -236,11 +238,9 @@ export const moveVolume = endpoint("POST /v1/volumes/{ref}/move", {
     .strictObject({
       node: optional(shortText),
       deletePrevious: optional(
-        z
-          .boolean()
-          .openapi({
-            description: "if `node` has no space for both the data and its old copy, delete the old copy for good",
-          }),
+        z.boolean().openapi({
+          description: "if `node` has no space for both the data and its old copy, delete the old copy for good",
+        }),
       ),
     })
     .openapi("MoveVolumeRequest"),

@@ -2,6 +2,7 @@
 
 import { mountsVolume } from "../../core/commands/volumes/volume-users.ts";
 import { deletionBlocker, volumeExists, nodeName } from "../../core/commands/volumes/volume-deletions.ts";
+import { clusterOf } from "../../core/facts/nodes.ts";
 import { perReplicaVolumesOf } from "../../core/facts/per-replica-volumes.ts";
 import { volumeHold } from "../../core/facts/volume-holds.ts";
 import { volumeReplicaOf, staleDataNodesOf } from "../../core/facts/volume-replicas.ts";
@@ -15,6 +16,8 @@ import type { NetworkView, VolumeDeletionView, VolumeSizeView, VolumeView } from
 import type { ApiDependencies } from "../dependencies.ts";
 import { iso, optionalField } from "../view-helpers.ts";
 import { volumeBackupView } from "./volume-backups.ts";
+
+const NODE_DOWN_REASON = "the node is down: it is deleted when the node is back";
 
 /**
  * Builds the view of a volume. `replicas` and `replica` refer to per-replica volumes (one volume for each replica of a
@@ -140,8 +143,8 @@ export async function volumeSizes(
  * there. `isKept` means that the volume itself still exists.
  */
 export function volumeDeletionViews(world: World): readonly VolumeDeletionView[] {
-  return [...world.state.volumeDeletion.values()]
-    .flatMap(({ id: volume, stack, requestedAtMs, targets: targets }) => {
+  const deletions = [...world.state.volumeDeletion.values()].flatMap(
+    ({ id: volume, stack, requestedAtMs, targets: targets }) => {
       const relevantTargets = targets.filter(({ wasUsed, failure }) => wasUsed === true || failure !== undefined);
       const nodes = relevantTargets.map((target) => ({
         node: nodeName(world.state, target.nodeId),
@@ -151,8 +154,20 @@ export function volumeDeletionViews(world: World): readonly VolumeDeletionView[]
       if (nodes.length === 0) return [];
       const keptField = volumeExists(world.state, volume) ? ({ isKept: true } as const) : {};
       return [{ volume, ...optionalField("stack", stack), ...keptField, askedAt: iso(requestedAtMs), nodes }];
-    })
-    .sort((a, b) => (a.volume < b.volume ? -1 : 1));
+    },
+  );
+  return [...deletions, ...leftoverViews(world)].sort((a, b) => (a.volume < b.volume ? -1 : 1));
+}
+
+/** Lists the staging volumes of ended operations, unless they are being deleted right now. */
+function leftoverViews({ state, presence }: World): readonly VolumeDeletionView[] {
+  return (clusterOf(state).stagingLeftovers ?? []).flatMap(({ nodeId, name, sinceMs, failure }) => {
+    const isDown = presence.get(nodeId) !== "ready";
+    const message = isDown ? NODE_DOWN_REASON : failure;
+    if (message === undefined || !state.node.has(nodeId)) return [];
+    const node = { node: nodeName(state, nodeId), message, ...optionalField("failure", isDown ? undefined : failure) };
+    return [{ volume: name, isPartial: true, askedAt: iso(sinceMs), nodes: [node] }];
+  });
 }
 
 function deletionDelayReason(world: World, volume: string, target: PendingDataDeletion): string {
@@ -160,7 +175,7 @@ function deletionDelayReason(world: World, volume: string, target: PendingDataDe
     case "removed":
       return "the node was removed: it is deleted when the host joins again";
     case "down":
-      return "the node is down: it is deleted when the node is back";
+      return NODE_DOWN_REASON;
     case "used":
       return "";
     case undefined:

@@ -342,8 +342,9 @@ function warnIfNoKnownData(
  * and only its stale data is deleted.
  */
 function renderDeletions(deletions: readonly VolumeDeletionView[]): readonly string[] {
-  return deletions.flatMap(({ volume, isKept, nodes }) =>
+  return deletions.flatMap(({ volume, isKept, isPartial, nodes }) =>
     nodes.map(({ node, message }) => {
+      if (isPartial === true) return `partial data (Docker volume ${volume}) may still be on ${node}: ${message}`;
       const description =
         isKept === true ? `an old copy of volume ${volume} is still` : `removed volume ${volume} still has data`;
       return `${description} on ${node}: ${message === "" ? "it is being deleted" : message}`;

@@ -1,11 +1,14 @@
 // Deletes staging volumes that no operation owns. They remain if the coordinator or a node fails during a move, an import,
 // a restore or a replica sync. A node is checked when it connects, and when an operation on it starts or ends.
+// Those that cannot be deleted at once are recorded, so that users see them.
 
 import { ChangeSet } from "../../core/commands/change-set.ts";
-import { ownedStagingNames } from "../../core/facts/staging-volumes.ts";
+import { leftoversOn, recordLeftovers } from "../../core/commands/volumes/staging-leftovers.ts";
+import { filledStagingNames, ownedStagingNames } from "../../core/facts/staging-volumes.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Node } from "../../core/model/records.ts";
+import type { State } from "../../core/model/world.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import type { VolumeClient } from "./volume-client.ts";
@@ -22,6 +25,8 @@ export class StagingCleanupController extends Controller {
   readonly #input: StagingCleanupControllerInput;
   /** The boot and the owned staging volumes of each connected node at its last check. */
   readonly #checked = new Map<NodeId, string>();
+  /** The staging volumes that operations have used on each node, until they are deleted or recorded as leftovers. */
+  readonly #used = new Map<NodeId, readonly string[]>();
 
   constructor(context: ControllerContext, input: StagingCleanupControllerInput) {
     // An operation can start and fail between two regular checks.
@@ -37,20 +42,53 @@ export class StagingCleanupController extends Controller {
     const { state, presence } = worldOf(queue.state);
     for (const id of this.#checked.keys()) if (presence.get(id) !== "ready") this.#checked.delete(id);
     for (const node of state.node.values()) {
-      if (presence.get(node.id) !== "ready" || !this.#input.hasOperations(node)) continue;
+      if (!this.#input.hasOperations(node)) continue;
+      const endedNames = this.#endedNames(state, node.id);
       const key = [state.nodeStatus.get(node.id)?.bootId, ...ownedStagingNames(state, node.id)].join();
-      if (this.#checked.get(node.id) !== key) this.jobs.run(node.id, () => this.#cleanUp(node, key));
+      if (presence.get(node.id) !== "ready") {
+        if (endedNames.length > 0) this.jobs.run(`record ${node.id}`, () => this.#record(node.id, endedNames));
+      } else if (this.#checked.get(node.id) !== key || endedNames.length + leftoversOn(state, node.id).length > 0)
+        this.jobs.run(node.id, () => this.#cleanUp(node, key, endedNames));
     }
     return CHECK_INTERVAL_MS;
   }
 
-  async #cleanUp(node: Node, key: string): Promise<Retry | undefined> {
+  /** Notes the staging volumes that are in use now, and returns the noted ones whose operation has ended. */
+  #endedNames(state: State, nodeId: NodeId): readonly string[] {
+    const ownedNames = ownedStagingNames(state, nodeId);
+    const endedNames = this.#used.get(nodeId)?.filter((name) => !ownedNames.includes(name)) ?? [];
+    this.#used.set(nodeId, [...endedNames, ...filledStagingNames(state, nodeId)]);
+    return endedNames;
+  }
+
+  #forget(nodeId: NodeId, names: readonly string[]): void {
+    this.#used.set(nodeId, this.#used.get(nodeId)?.filter((name) => !names.includes(name)) ?? []);
+  }
+
+  /** Adds these names to the node's leftovers. */
+  async #record(nodeId: NodeId, names: readonly string[], failure?: string): Promise<undefined> {
+    const { queue, clock } = this.context;
+    await queue.commit((state) => {
+      const recorded = leftoversOn(state, nodeId);
+      const leftovers = [...new Set([...recorded.map(({ name }) => name), ...names])].map((name) => {
+        const sinceMs = recorded.find((leftover) => leftover.name === name)?.sinceMs ?? clock.nowMs();
+        return { nodeId, name, sinceMs, ...(failure === undefined ? {} : { failure }) };
+      });
+      return recordLeftovers(state, nodeId, leftovers);
+    });
+    this.#forget(nodeId, names);
+  }
+
+  async #cleanUp(node: Node, key: string, endedNames: readonly string[]): Promise<Retry | undefined> {
     const { queue } = this.context;
     const { hosts } = this.#input;
+    const isUnowned = (name: string): boolean => !ownedStagingNames(queue.state, node.id).includes(name);
+    let remainingNames = endedNames;
     try {
-      for (const name of await hosts.listStaging(node)) {
-        if (ownedStagingNames(queue.state, node.id).includes(name) || !(await hosts.removeStaging(node, name)))
-          continue;
+      const names = await hosts.listStaging(node);
+      for (const [index, name] of names.entries()) {
+        remainingNames = names.slice(index).filter(isUnowned);
+        if (!isUnowned(name) || !(await hosts.removeStaging(node, name))) continue;
         const changeSet = new ChangeSet();
         changeSet.event({
           type: "node.staging_removed",
@@ -59,9 +97,13 @@ export class StagingCleanupController extends Controller {
         });
         await queue.commit(() => changeSet.finish(undefined));
       }
+      if (leftoversOn(queue.state, node.id).length > 0)
+        await queue.commit((state) => recordLeftovers(state, node.id, []));
+      this.#forget(node.id, endedNames);
       this.#checked.set(node.id, key);
       return undefined;
     } catch (error) {
+      await this.#record(node.id, remainingNames, reasonOf(error));
       return { reason: `cannot delete the partial data of unfinished copies on ${node.name}: ${reasonOf(error)}` };
     }
   }

@@ -21,3 +21,13 @@ export function ownedStagingNames(
     ...replicated.map((id) => stagingName("copying", id)),
   ];
 }
+
+/** Like `ownedStagingNames`, but without replicas whose last sync was complete: those have no staging volume. */
+export function filledStagingNames(state: State, nodeId: NodeId): readonly string[] {
+  const unusedNames = [...state.volumeReplica.values()]
+    .filter(
+      ({ snapshotAtMs, stagedAtMs, failure }) => snapshotAtMs !== undefined && (stagedAtMs ?? failure) === undefined,
+    )
+    .flatMap(({ volumeIds }) => volumeIds.map((id) => stagingName("copying", id)));
+  return ownedStagingNames(state, nodeId).filter((name) => !unusedNames.includes(name));
+}

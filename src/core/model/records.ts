@@ -30,6 +30,7 @@ import type {
 } from "./service-spec.ts";
 import type { VolumeBackup } from "./volume-backup.ts";
 import type { VolumeReplica } from "./volume-replica.ts";
+import type { StagingLeftover } from "./staging-volume.ts";
 import type { UncheckedHost, VolumePin } from "./volume-pin.ts";
 import type { VolumeTransfer } from "./volume-transfer.ts";
 
@@ -60,6 +61,8 @@ export type Cluster = {
    */
   readonly formerlyDeadNodeIds?: readonly NodeId[];
   readonly uncheckedHosts?: readonly UncheckedHost[];
+  /** The staging volumes that wait for their deletion. */
+  readonly stagingLeftovers?: readonly StagingLeftover[];
 };
 
 export const DEFAULT_MESH_PORT = 51_820;

@@ -1,10 +1,18 @@
 // Defines the names of staging volumes. New data of a volume is written to a staging volume on the target node, and
 // replaces the volume's data only when it is complete. Pure.
 
-import type { VolumeId } from "./ids.ts";
+import type { NodeId, VolumeId, WallMs } from "./ids.ts";
 
 /** `incoming` holds the data of a move, an import or a restore. `copying` holds the next version of a replica. */
 export type StagingKind = "incoming" | "copying";
+
+/** A staging volume that an ended operation may have left on a node. `failure` says why it could not be deleted. */
+export type StagingLeftover = {
+  readonly nodeId: NodeId;
+  readonly name: string;
+  readonly sinceMs: WallMs;
+  readonly failure?: string;
+};
 
 export function stagingName(kind: StagingKind, id: VolumeId): string {
   return `davit-${kind}-${id}`;

@@ -1,6 +1,7 @@
 // Tests that staging volumes which a crash has left on a node are deleted, and that those in use are not.
 
 import { expect, test } from "vitest";
+import { volumeDeletionViews } from "../../../src/api/volumes/volume-views.ts";
 import { StagingCleanupController } from "../../../src/coordinator/volumes/staging-cleanup-controller.ts";
 import { restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
 import { moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
@@ -10,7 +11,7 @@ import { commandContext } from "../../fakes/command-context.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
 
-test("a staging volume is deleted with an event once no operation owns it and its node answers, even if the first attempt fails", async () => {
+test("a staging volume that no operation owns is listed while its node is down or its deletion fails, and then deleted with an event", async () => {
   const [shop, clock] = [new Shop(), new FakeClock()];
   const context = controllerContext(clock, shop.world);
   const { id } = shop.run(moveVolume({ ref: "data", node: shop.other, worldOf: context.worldOf }));
@@ -33,9 +34,18 @@ test("a staging volume is deleted with an event once no operation owns it and it
   shop.world.state.volumeTransfer.clear();
   await clock.advance(10_000);
   expect([...names]).toEqual([owned]);
+  const listed = (): readonly string[] =>
+    volumeDeletionViews(context.worldOf(shop.world.state)).map(
+      ({ volume, nodes }) => `${volume}: ${nodes[0]?.message}`,
+    );
+  expect(listed()).toEqual([`${owned}: the node is down: it is deleted when the node is back`]);
   shop.world.presence.set(shop.other, "ready");
+  failures = Infinity;
   await clock.advance(10_000);
-  expect([...names]).toEqual([]);
+  expect(listed()).toEqual([`${owned}: no answer`]);
+  failures = 0;
+  await clock.advance(60_000);
+  expect([[...names], listed()]).toEqual([[], []]);
   controller.stop();
 });
 

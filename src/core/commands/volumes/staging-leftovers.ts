@@ -1,0 +1,26 @@
+// Records the staging volumes that could not be deleted yet, so that `davit volume ls` lists them. Pure.
+
+import { clusterOf } from "../../facts/nodes.ts";
+import { deepEqual } from "../../model/canonical.ts";
+import type { NodeId } from "../../model/ids.ts";
+import type { StagingLeftover } from "../../model/staging-volume.ts";
+import type { State } from "../../model/world.ts";
+import { type CommandOutcome, unchanged } from "../command.ts";
+
+export function leftoversOn(state: State, nodeId: NodeId): readonly StagingLeftover[] {
+  return clusterOf(state).stagingLeftovers?.filter((leftover) => leftover.nodeId === nodeId) ?? [];
+}
+
+/** Replaces the leftovers of a node, and drops those of removed nodes. */
+export function recordLeftovers(
+  state: State,
+  nodeId: NodeId,
+  leftovers: readonly StagingLeftover[],
+): CommandOutcome<void> {
+  if (deepEqual(leftovers, leftoversOn(state, nodeId))) return unchanged(undefined);
+  const { stagingLeftovers = [], ...cluster } = clusterOf(state);
+  const others = stagingLeftovers.filter((other) => other.nodeId !== nodeId && state.node.has(other.nodeId));
+  const all = [...others, ...leftovers];
+  const record = all.length === 0 ? cluster : { ...cluster, stagingLeftovers: all };
+  return { ...unchanged(undefined), changes: [{ op: "put", kind: "cluster", record }] };
+}
