@@ -4,7 +4,7 @@
 import { createHash } from "node:crypto";
 import { checkIndex } from "../core/commands/change-set.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
-import { abandonRemovedNode, confirmDead, updateNode } from "../core/commands/nodes.ts";
+import { abandonRemovedNode, confirmDead, confirmUnknownHostDead, updateNode } from "../core/commands/nodes.ts";
 import { findByNameOrId } from "../core/commands/resolve.ts";
 import { hasTerminated, isPresent } from "../core/facts/tasks.ts";
 import { evaluatePeer, type PeerMeasurement } from "../core/mesh/evaluate-peer.ts";
@@ -93,6 +93,10 @@ function nodeRecordHandlers(deps: ApiDependencies) {
       const confirm = confirmDead({ ref: id, isConnected });
       const command = ifUnchanged(name, ifMatch, (state) => state.node.get(id), confirm);
       return toView(deps, (await mutate(deps, actor, "node.confirm_dead", command)).result);
+    },
+    "POST /v1/unknown-hosts/{ref}/confirm-dead": async ({ params, actor }) => {
+      await mutate(deps, actor, "node.confirm_dead", confirmUnknownHostDead(params.ref));
+      return undefined;
     },
   } satisfies Partial<Handlers<typeof contract>>;
 }

@@ -328,6 +328,11 @@ export const confirmDead = endpoint("POST /v1/nodes/{ref}/confirm-dead", {
   etag: true,
 });
 
+export const confirmUnknownHostDead = endpoint("POST /v1/unknown-hosts/{ref}/confirm-dead", {
+  summary: "Confirms that a host which joined after the restored backup is dead, so that volumes no longer wait for it",
+  access: "admin",
+});
+
 export const listNodeTasks = endpoint("GET /v1/nodes/{ref}/tasks", {
   summary: "Lists the current tasks of a node",
   access: "read",

@@ -51,6 +51,7 @@ function everyCall(): readonly Call[] {
     ["PATCH", "/v1/nodes/n1", { labels: { disk: null } }],
     ["POST", "/v1/nodes/n1/check?peer=n3"],
     ["POST", "/v1/nodes/n2/confirm-dead"],
+    ["POST", "/v1/unknown-hosts/n9/confirm-dead"],
     ["DELETE", "/v1/nodes/n2?force=1"],
     ["GET", "/v1/joins"],
     ["GET", "/v1/removed-nodes"],
@@ -242,6 +243,9 @@ describe("the published OpenAPI document", () => {
     await populateCluster(serving);
     const { backend, client } = serving;
     backend.model.node("n3");
+    const uncheckedHosts = [{ name: "n9", host: "10.0.0.9" }];
+    for (const [id, cluster] of backend.model.state.cluster)
+      backend.model.state.cluster.set(id, { ...cluster, uncheckedHosts });
     backend.model.state.certificate.set("auto.example.com", {
       id: "auto.example.com",
       index: 1,

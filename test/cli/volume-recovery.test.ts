@@ -2,6 +2,7 @@
 
 import { expect, test } from "vitest";
 import { transferStage } from "../../src/core/commands/volumes/volume-transfers.ts";
+import { clusterOf } from "../../src/core/facts/nodes.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId, type VolumeId } from "../../src/core/model/ids.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
@@ -135,4 +136,32 @@ test.each([
   for (const { id, name } of volume.values()) if (name === "shop_logs") volumePin.set(id, { id, ...logs });
   backend.run(20_000);
   expect((await client("GET /v1/services/{ref}", { ref: "shop_store" })).problem?.hint).toContain(command);
+});
+
+test("`node confirm-dead` releases the new volumes that wait for a host which a restored coordinator does not know", async () => {
+  const { backend, client } = await serveShop();
+  const { state } = backend.model;
+  const cluster = clusterOf(state);
+  state.cluster.set(cluster.id, { ...cluster, uncheckedHosts: [{ name: "n9", host: "10.0.0.9", isUnknown: true }] });
+  await deploy(client, stackOf("blog", [serviceOf("blog", "db", { replicas: 1, volume: "blog_data" })]));
+  const cli = new Harness({ client });
+  await cli.run("status");
+  expect(cli.stdout).toMatch(/its data may be on n9.*davit node confirm-dead n9/s);
+  expect(await cli.run("node", "confirm-dead", "n8")).not.toBe(0);
+  expect(await cli.run("node", "confirm-dead", "n9"), cli.stderr).toBe(0);
+  expect((await client("GET /v1/volumes")).filter(({ hold }) => hold !== undefined)).toEqual([]);
+});
+
+test("`volume ls` lists partial data that waits for its deletion on a node that is down", async () => {
+  const { backend, client } = await serveShop();
+  const { state } = backend.model;
+  const cluster = clusterOf(state);
+  const stagingLeftovers = [{ nodeId: N2, name: "davit-incoming-v1", sinceMs: 0 }];
+  state.cluster.set(cluster.id, { ...cluster, stagingLeftovers });
+  const cli = new Harness({ client });
+  await cli.run("volume", "ls");
+  expect(cli.stderr).not.toContain("partial data");
+  backend.model.lose(N2);
+  await cli.run("volume", "ls");
+  expect(cli.stderr).toContain("partial data (Docker volume davit-incoming-v1) may still be on n2: the node is down");
 });

@@ -317,8 +317,15 @@ const nodeConfirmDead = buildCommand<Record<never, never>, [string], CliContext>
   parameters: { positional: NODE_REF, flags: {} },
   async func(_flags, ref) {
     const client = await this.client();
-    const node = await client("POST /v1/nodes/{ref}/confirm-dead", { ref });
-    printResult(this, `${node.name} is marked as dead; davit node activate ${node.name} undoes it`);
+    try {
+      const node = await client("POST /v1/nodes/{ref}/confirm-dead", { ref });
+      printResult(this, `${node.name} is marked as dead; davit node activate ${node.name} undoes it`);
+    } catch (error) {
+      if (!(error instanceof DavitError) || error.code !== "not_found") throw error;
+      // A restored coordinator knows only the name of a host that joined after the backup.
+      await client("POST /v1/unknown-hosts/{ref}/confirm-dead", { ref }).catch(() => Promise.reject(error));
+      printResult(this, `${ref} is marked as dead; volumes no longer wait for it`);
+    }
   },
 });
 

@@ -1,6 +1,7 @@
 // Defines the commands for nodes: update settings, confirm a node as dead, and remove it. A node that was confirmed
 // dead gets no tasks until it is activated, because its tasks were replaced elsewhere. Pure.
 
+import { clusterOf } from "../facts/nodes.ts";
 import { DavitError } from "../model/errors.ts";
 import type { NodeId } from "../model/ids.ts";
 import { type MeshEndpoint, meshEndpointProblem } from "../model/mesh-endpoint.ts";
@@ -95,6 +96,28 @@ export function confirmDead(input: { readonly ref: string; readonly isConnected:
     const record = changeSet.replace("node", node, { ...node, confirmedDeadAtMs: nowMs });
     changeSet.event(nodeEvent("node.confirmed_dead", record, "its tasks are replaced at once"));
     return changeSet.finish(record);
+  };
+}
+
+/**
+ * Confirms that a host which joined after the restored backup will not return, so that volumes no longer wait for it. If
+ * it is added again anyway, its data is still compared.
+ */
+export function confirmUnknownHostDead(name: string): Command<void> {
+  return (state) => {
+    const cluster = clusterOf(state);
+    const { uncheckedHosts: hosts = [] } = cluster;
+    const dead = hosts.find((host) => host.name === name);
+    if (dead === undefined) throw new DavitError("not_found", `no volume waits for a host ${name}`);
+    const uncheckedHosts = hosts.map((host) => (host === dead ? { name, host: host.host } : host));
+    const changeSet = new ChangeSet();
+    changeSet.change({ op: "put", kind: "cluster", record: { ...cluster, uncheckedHosts } });
+    changeSet.event({
+      type: "node.confirmed_dead",
+      subject: { kind: "node", id: name, name },
+      message: `host ${name} confirmed dead: volumes no longer wait for it`,
+    });
+    return changeSet.finish(undefined);
   };
 }
 

@@ -13,16 +13,35 @@ export function hasHistory(volume: Volume): boolean {
   return uncopyableReason(volume) === undefined && volume.perReplica !== true && volume.originalName === undefined;
 }
 
+/**
+ * Returns the names of the hosts that may have the only data of a volume that no node has had yet. They joined after the
+ * restored backup was made, so the volume may be older than its record.
+ */
+export function unknownHostsWithData(state: State, { id }: Volume): readonly string[] {
+  const [cluster] = state.cluster.values();
+  if (cluster?.uncheckedHosts === undefined) return [];
+  const { nodeIds = [], staleNodeIds = [] } = state.volumePin.get(id) ?? {};
+  if (nodeIds.length + staleNodeIds.length > 0) return [];
+  return cluster.uncheckedHosts.filter(({ isUnknown }) => isUnknown === true).map(({ name }) => name);
+}
+
 export function volumeHold(state: State, volume: Volume): VolumeHold | undefined {
   const [cluster] = state.cluster.values();
   const conflict = state.volumePin.get(volume.id)?.conflict;
   const awaitedNodes = cluster?.awaitedNodes;
-  if ((awaitedNodes === undefined && conflict === undefined) || !hasHistory(volume)) return undefined;
+  const unknownHosts = unknownHostsWithData(state, volume);
+  if ((awaitedNodes === undefined && conflict === undefined && unknownHosts.length === 0) || !hasHistory(volume))
+    return undefined;
   const choose = `davit volume use ${volume.name} --node NODE`;
   if (awaitedNodes !== undefined)
     return {
       reason: `the coordinator was restored, and ${awaitedNodes.join(", ")} may have newer data`,
       hint: `wait until every node has answered. If one is gone for good, run davit node confirm-dead ${awaitedNodes.length === 1 ? awaitedNodes.join() : "NODE"}`,
+    };
+  if (unknownHosts.length > 0)
+    return {
+      reason: `its data may be on ${unknownHosts.join(", ")}, which joined after the backup that the coordinator was restored from`,
+      hint: `add that host again with davit node add. If it is gone for good, run davit node confirm-dead ${unknownHosts.length === 1 ? unknownHosts.join() : "NODE"}. If the volume is new, run davit volume forget ${volume.name} --node NODE`,
     };
   if (conflict?.kind === "missing")
     return {

@@ -7,6 +7,7 @@ import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { isMountedGlobally } from "../commands/volumes/volume-users.ts";
 import { stopTasksOnOtherNodes } from "../commands/volumes/volumes.ts";
 import { clusterOf } from "../facts/nodes.ts";
+import { unknownHostsWithData } from "../facts/volume-holds.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import { transferOf } from "../facts/volume-transfers.ts";
 import { deepEqual } from "../model/canonical.ts";
@@ -39,8 +40,12 @@ export function reviewVolume(review: Review, volume: Volume, isAfterRestore: boo
   );
   const isPinSuspect = isAfterRestore || pin.conflict?.kind === "missing" || isPlacedOnLeftover(pin, copies);
   if (transferOf(state, volume.id) !== undefined || copies.some(({ isMounted }) => isMounted === true)) return;
+  const unknownHosts = unknownHostsWithData(state, volume);
   let next = pin;
   if (isMountedGlobally(state, volume)) next = withoutConflict(pin);
+  // The conflict outlasts the host's return, so that the volume waits until the host's data has been compared.
+  else if (!isPinSuspect && unknownHosts.length > 0)
+    next = applyChoice(review, volume, pin, copies, { kind: "missing", nodes: unknownHosts });
   else if (isPinSuspect) next = afterRestore(review, volume, pin, copies);
   else if (pin.nodeIds.length <= 1) {
     // Only a user ends a conflict between copies.

@@ -3,11 +3,11 @@
 
 import { expect, test } from "vitest";
 import { removeService } from "../../../src/core/commands/services.ts";
-import { confirmDead, updateNode } from "../../../src/core/commands/nodes.ts";
+import { confirmDead, confirmUnknownHostDead, updateNode } from "../../../src/core/commands/nodes.ts";
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
 import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
 import { stageOfBackup } from "../../../src/core/commands/volumes/due-backups.ts";
-import { removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
+import { forgetData, removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
 import { clusterOf } from "../../../src/core/facts/nodes.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
@@ -241,6 +241,46 @@ test("a host that joined after the backup holds idle volumes until a user choose
   await expect(cluster.write("lost")).rejects.toThrow("newer data may be on n9");
   await cluster.use("data", "n1");
   expect(await cluster.write("b")).toEqual(["a", "b"]);
+});
+
+/** Restores a backup that knows neither the volume nor n3, which has its only data. Then deploys the stack again. */
+async function deployBeforeHostRejoins(): Promise<HistoryCluster> {
+  const cluster = new HistoryCluster();
+  const backup = copyState(cluster.backUp());
+  for (const kind of ["volume", "volumePin", "service", "serviceVersion", "rollout"] as const) backup[kind].clear();
+  await cluster.restore(backup);
+  const { state } = cluster.shop.world;
+  const record = clusterOf(state);
+  cluster.disk("n3").put("data", ["a"], { "davit.cluster": record.id });
+  state.cluster.set(record.id, { ...record, uncheckedHosts: [{ name: "n3", host: "10.0.0.99", isUnknown: true }] });
+  cluster.shop.deploy();
+  await expect(cluster.write("lost")).rejects.toThrow("its data may be on n3");
+  return cluster;
+}
+
+test.each([0, 2_500])(
+  "a volume that is deployed %i ms before an unknown host with its data rejoins waits, and gets that data",
+  async (turnMs) => {
+    const cluster = await deployBeforeHostRejoins();
+    if (turnMs > 0) await cluster.wait(turnMs);
+    cluster.shop.join("n3");
+    await cluster.wait();
+    expect(await cluster.write("b")).toEqual(["a", "b"]);
+  },
+);
+
+test.each([
+  ["the host is confirmed dead", confirmUnknownHostDead("n3")],
+  ["the user names a node for it", forgetData({ ref: "data", node: "n1", isConnected: () => true })],
+])("a volume that waits for an unknown host starts empty when %s", async (_, command) => {
+  const cluster = await deployBeforeHostRejoins();
+  await cluster.wait();
+  await expect(cluster.run(forgetData({ ref: "data", isConnected: () => true }))).rejects.toThrow("may be on n3");
+  await cluster.run(command);
+  expect(await cluster.write("new")).toEqual(["new"]);
+  cluster.shop.join("n3");
+  await cluster.wait();
+  expect(cluster.disk("n3").writesOf("data")).toEqual(["a"]);
 });
 
 test("after `upgrade --back`, the data that davit 0.2.0 chose supersedes what the histories say", async () => {

@@ -4,7 +4,7 @@
 import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
 import { hasReleasedResources, taskName } from "../../facts/tasks.ts";
 import { clusterOf } from "../../facts/nodes.ts";
-import { checkNotOnHold } from "../../facts/volume-holds.ts";
+import { checkNotOnHold, unknownHostsWithData } from "../../facts/volume-holds.ts";
 import { staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import { DavitError } from "../../model/errors.ts";
@@ -174,7 +174,8 @@ export function forgetData({ ref, node: nodeRef, isConnected, companions = [] }:
       });
     const node = nodeRef === undefined ? undefined : findByNameOrId("node", state.node.values(), nodeRef);
     const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
-    if (clusterOf(state).awaitedNodes !== undefined) checkNotOnHold(state, volume, prefix);
+    const needsNode = node === undefined && unknownHostsWithData(state, volume).length > 0;
+    if (clusterOf(state).awaitedNodes !== undefined || needsNode) checkNotOnHold(state, volume, prefix);
     const cancellations =
       node === undefined
         ? []
