@@ -144,7 +144,7 @@ export async function volumeSizes(
  */
 export function volumeDeletionViews(world: World): readonly VolumeDeletionView[] {
   const deletions = [...world.state.volumeDeletion.values()].flatMap(
-    ({ id: volume, stack, requestedAtMs, targets: targets }) => {
+    ({ id: volume, stack, requestedAtMs, targets }) => {
       const relevantTargets = targets.filter(({ wasUsed, failure }) => wasUsed === true || failure !== undefined);
       const nodes = relevantTargets.map((target) => ({
         node: nodeName(world.state, target.nodeId),

@@ -8,7 +8,6 @@ import { DavitError } from "../../../../src/core/model/errors.ts";
 import { SSH_KEY_VARIABLE } from "../../../../src/core/model/volume-backup.ts";
 import type { RepositoryAccess } from "../../../../src/core/protocol/backup-calls.ts";
 import { describeResticFailure, isResticAtLeast } from "../../../../src/core/protocol/restic-output.ts";
-import { scriptArgv } from "../../../../src/ssh/script.ts";
 import type { BackupHost, RunOptions, RunResult } from "./backup-host.ts";
 import withPasswordScript from "./with-password.sh" with { type: "text" };
 
@@ -106,7 +105,7 @@ async function provideSecrets(
       await writeFile(join(secretsDir, "key"), `${value.toString()}\n`, { mode: 0o600 });
     else if (variable === "RESTIC_PASSWORD" && !isUtf8(value)) {
       await writeFile(join(secretsDir, "password"), value, { mode: 0o600 });
-      prefix = scriptArgv("davit-restic", withPasswordScript, join(secretsDir, "password"));
+      prefix = ["sh", "-c", withPasswordScript, "davit-restic", join(secretsDir, "password")];
     } else env[variable] = value.toString();
   }
   return { prefix, env };

@@ -2,7 +2,6 @@
 
 import { chmod, chown, stat } from "node:fs/promises";
 import type { DavitError } from "../../../../src/core/model/errors.ts";
-import { scriptArgv } from "../../../../src/ssh/script.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { checkUnused, deletePreviousData } from "../previous-data.ts";
 import { mustRunProgram, programError, runProgram } from "../program.ts";
@@ -22,7 +21,7 @@ const ATTRIBUTE_OPTIONS = [
 /** The free space is checked after this much of an archive. It is far less than the reserve of any real disk. */
 const SPACE_CHECK_INTERVAL_BYTES = 1024 * 1024;
 
-const WITHOUT_USER_NAMES = ["unshare", "--mount", ...scriptArgv("davit-export", withoutUserNamesScript)];
+const WITHOUT_USER_NAMES = ["unshare", "--mount", "sh", "-c", withoutUserNamesScript, "davit-export"];
 
 /** A file that changes meanwhile is archived as it was when it was read. */
 export const exportArchive: VolumeOperation<"exportArchive"> = async (context, { volume }) => {
