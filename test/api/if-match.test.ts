@@ -23,6 +23,7 @@ async function serveWithRecords(): Promise<Serving> {
 }
 
 const REFS: Readonly<Record<string, string>> = {
+  "unknown-hosts": "n9",
   certificates: "mine",
   jobs: "shop_seed",
   nodes: "n1",

@@ -62,8 +62,16 @@ export function createRepositoryClient(
   { shell, operations, peerPipe }: RepositoryClientInput,
   runOnOldAgent: RunRestic,
 ): RepositoryClient {
+  /** A check of a repository and the first backup often need restic at the same time. */
+  const installations = new Map<string, Promise<void>>();
   return {
-    install: (node) => installRestic(shell(node), node.name),
+    install: (node) => {
+      const installation =
+        installations.get(node.id) ??
+        installRestic(shell(node), node.name).finally(() => installations.delete(node.id));
+      installations.set(node.id, installation);
+      return installation;
+    },
     run: async <Name extends ResticOperation>(target: BackupTarget, name: Name, input: ResticInput<Name>) => {
       if (target.hasOldAgent === true) return await runOnOldAgent(target, name, input);
       const { node, repositoryNode } = target;
