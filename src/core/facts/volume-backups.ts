@@ -83,5 +83,10 @@ export function isSameSnapshot(a: string, b: string): boolean {
 }
 
 export function emptyVolumeRefusal(volume: string): string {
-  return `the volume is empty, but its last backup is not, and empty backups could push that one out. To get the data back: davit volume restore ${volume}. To back up the empty volume: davit volume backup ${volume} --force`;
+  return `the volume is empty, but its last backup is not, and empty backups could push that one out. To get the data back, first look in davit volume ls: a second copy is kept as ${volume}.replaced-ID, may be newer than the backup, and returns with davit volume use. Otherwise: davit volume restore ${volume}. To back up the empty volume: davit volume backup ${volume} --force`;
+}
+
+/** True for the error of a backup that was refused because the volume is new or empty. */
+export function isBackupRefusal(message: string): boolean {
+  return /davit volume backup \S+ --force/.test(message);
 }

@@ -22,6 +22,9 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeOf, node?: string
     ...(backup?.lastAt === undefined
       ? []
       : [`davit volume restore ${name} --node ${node ?? "NODE"} (the last backup, ${ageOf(backup.lastAt)} old)`]),
+    ...(backup?.repository === undefined || backup.lastAt !== undefined
+      ? []
+      : [`davit volume restore ${name} --node ${node ?? "NODE"} (if ${backup.repository} has a backup)`]),
     ...oldCopies,
   ];
   const empty = `davit volume forget ${name}${node === undefined ? "" : ` --node ${node}`}`;

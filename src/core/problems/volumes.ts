@@ -3,7 +3,13 @@
 
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
-import { DAMAGE_ADVICE, isCurrentFailure, isRepositoryDamage, PREVIOUS_DATA_WARNING } from "../facts/volume-backups.ts";
+import {
+  DAMAGE_ADVICE,
+  isBackupRefusal,
+  isCurrentFailure,
+  isRepositoryDamage,
+  PREVIOUS_DATA_WARNING,
+} from "../facts/volume-backups.ts";
 import { type AgeOf, recoveryAdvice } from "./data-advice.ts";
 import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
@@ -126,8 +132,7 @@ function replicaProblem({ copy: replica }: VolumeView): ProblemDetails | undefin
 
 function backupRemedy(name: string, operation: keyof typeof OPERATION_NOUNS, message: string): string {
   if (isRepositoryDamage(message)) return `The repository is damaged, and ${DAMAGE_ADVICE}.`;
-  if (message.includes(`davit volume backup ${name} --force`))
-    return "The existing backups are unchanged. Run one of these commands.";
+  if (isBackupRefusal(message)) return "The existing backups are unchanged. Run one of these commands.";
   if (operation === "backup" && message.includes("unable to open config file"))
     return `The repository cannot be opened, and davit does not create it again. Make it reachable, then run davit volume backup ${name}. To start a new one, name another path in x-davit.backup.repository or with --to.`;
   if (message.includes(PREVIOUS_DATA_WARNING))

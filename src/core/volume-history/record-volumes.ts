@@ -2,11 +2,13 @@
 // backup, and data that an activation has set aside. Pure.
 
 import { recordReplacedData } from "../commands/volumes/replaced-data.ts";
+import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { IMAGE_VOLUME_PREFIX } from "../model/mounts.ts";
 import type { Node, Volume } from "../model/records.ts";
 import { parseStagingName } from "../model/staging-volume.ts";
 import type { StoredVolume } from "../protocol/volume-store-calls.ts";
+import { isAbsent } from "./inventory.ts";
 import type { Review } from "./review-volume.ts";
 
 /** Matches the name of a per-replica volume, such as `shop_data.2`. */
@@ -62,5 +64,20 @@ export function recordReplacedVolumes({ state, inventories, changeSet, nowMs, ne
       const original = volumesByName.get(history.volume) ?? { name: history.volume };
       recordReplacedData(changeSet, original, { id: newId(), name, nodeId, atMs: nowMs });
     }
+  }
+}
+
+/** Removes the records of replaced data that was deleted outside davit, for example with `docker volume prune`. */
+export function removeLostReplacedVolumes({ state, inventories, changeSet }: Review): void {
+  for (const volume of state.volume.values()) {
+    const { id, name, originalName } = volume;
+    const [nodeId] = state.volumePin.get(id)?.nodeIds ?? [];
+    if (originalName === undefined || nodeId === undefined || !isAbsent(inventories, nodeId, name)) continue;
+    // A transfer that brings the data back removes the record itself.
+    if ([...state.volumeTransfer.values()].some(({ to }) => to === nodeId)) continue;
+    changeSet.remove("volume", volume);
+    changeSet.change({ op: "delete", kind: "volumePin", id });
+    const message = `volume ${name}, with replaced data of ${originalName}, is gone from ${nodeName(state, nodeId)}`;
+    changeSet.event({ type: "volume.removed", subject: { kind: "volume", id, name }, message });
   }
 }

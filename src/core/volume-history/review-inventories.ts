@@ -12,7 +12,7 @@ import type { UncheckedHost } from "../model/volume-pin.ts";
 import type { VolumeReplica } from "../model/volume-replica.ts";
 import type { State } from "../model/world.ts";
 import { type Inventories, isAbsent } from "./inventory.ts";
-import { recordReplacedVolumes, recordUnknownVolumes } from "./record-volumes.ts";
+import { recordReplacedVolumes, recordUnknownVolumes, removeLostReplacedVolumes } from "./record-volumes.ts";
 import { type Review, reviewVolume } from "./review-volume.ts";
 
 export function reviewInventories(
@@ -50,6 +50,7 @@ export function reviewInventories(
   );
   for (const volume of recordUnknownVolumes(review, newlyChecked)) reviewVolume(review, volume, true);
   recordReplacedVolumes(review);
+  removeLostReplacedVolumes(review);
   return changeSet.finish(undefined);
 }
 

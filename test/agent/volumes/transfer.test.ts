@@ -135,6 +135,12 @@ describe("a copy", () => {
     expect(contentsOf(to, COPYING)).toBe(contentsOf(from, DATA));
   });
 
+  test("of an empty volume exists, and has the mode of the volume's folder", async () => {
+    write("rm -r a small; chmod 750 .");
+    await sync();
+    expect(contentsOf(to, COPYING)).toBe(contentsOf(from, DATA));
+  });
+
   test("repairs a replica from which a file was deleted", async () => {
     await sync();
     activateReplica();

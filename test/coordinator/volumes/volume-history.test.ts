@@ -9,6 +9,7 @@ import { importVolume, moveVolume } from "../../../src/core/commands/volumes/vol
 import { stageOfBackup } from "../../../src/core/commands/volumes/due-backups.ts";
 import { forgetData, removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
 import { clusterOf } from "../../../src/core/facts/nodes.ts";
+import { emptyVolumeRefusal } from "../../../src/core/facts/volume-backups.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
 import { stagingName } from "../../../src/core/model/staging-volume.ts";
@@ -148,6 +149,33 @@ test("a move onto an old copy keeps it, and it can be brought back from another 
   expect(() => cluster.view(replaced)).toThrow(replaced);
 });
 
+/** Imports an empty archive, after which a backup is refused. Returns the name of the replaced data. */
+async function emptyAndRefuseBackup(cluster: HistoryCluster): Promise<string> {
+  const id = asId<"volume">(cluster.view().id);
+  cluster.disk("n1").put(stagingName("incoming", id), []);
+  await cluster.run(importVolume({ ref: "data", worldOf: cluster.worldOf }));
+  const lastFailures = { backup: { atMs: 0, message: emptyVolumeRefusal("data") } };
+  cluster.shop.world.state.volumeBackup.set(id, { id, repository: "/mnt", lastFailures });
+  return [...cluster.disk("n1").entries.keys()].find((name) => name.includes("replaced")) ?? "";
+}
+
+test("once replaced data is back in use, davit no longer advises a restore for the empty volume", async () => {
+  const cluster = await started();
+  const replaced = await emptyAndRefuseBackup(cluster);
+  expect(problemsOf(cluster).join()).toContain("volume_backup_failed");
+  await cluster.use(replaced, "n1");
+  expect(problemsOf(cluster)).toEqual([]);
+});
+
+test("replaced data that was deleted outside davit is no longer listed, and the advice names the repository", async () => {
+  const cluster = await started();
+  const replaced = await emptyAndRefuseBackup(cluster);
+  for (const name of [replaced, "data"]) cluster.disk("n1").entries.delete(name);
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(() => cluster.view(replaced)).toThrow(replaced);
+  expect(problemsOf(cluster)[0]).toContain("davit volume restore data --node n1 (if /mnt has a backup)");
+});
+
 test("after an import, the second copy of the previous data is kept and listed", async () => {
   const cluster = await started(COPY);
   cluster.disk("n1").put(stagingName("incoming", asId(cluster.view().id)), ["imported"]);
@@ -170,6 +198,15 @@ test("a volume that was deleted from its node is reported with its second copy, 
   );
   await promote(cluster);
   expect(await cluster.write("b")).toEqual(["a", "b"]);
+});
+
+test("after `volume forget` of a deleted volume, its second copy stays as an old copy", async () => {
+  const cluster = await started(COPY);
+  cluster.disk("n1").entries.delete("data");
+  await cluster.run(forgetData({ ref: "data", node: "n1", isConnected: () => true }));
+  expect(await cluster.write("fresh")).toEqual(["fresh"]);
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect([cluster.view().oldOn, cluster.disk("n2").writesOf("data")]).toEqual([["n2"], ["a"]]);
 });
 
 test("a volume that was deleted and created again does not push out its second copy", async () => {

@@ -2,6 +2,7 @@
 // repository with backups must not be backed up there: its snapshot would become the newest one, and retention would
 // remove the backups that the user may be about to restore. Pure.
 
+import { isBackupRefusal } from "../../facts/volume-backups.ts";
 import type { VolumeId } from "../../model/ids.ts";
 import type { Change } from "../../model/records.ts";
 import type { Snapshot, VolumeBackup } from "../../model/volume-backup.ts";
@@ -62,7 +63,7 @@ export function foreignBackupsRefusal(
   // The user has moved the volume's own backups to this repository.
   if (snapshots.some(({ id }) => id === lastOwnSnapshot(record))) return undefined;
   const found = `${snapshots.length} ${snapshots.length === 1 ? "backup" : "backups"}`;
-  return `the volume is new, but ${repository} has ${found} of an earlier ${volume}, which a new one could push out. To get the data back: davit volume restore ${volume} --from ${repository}. To back up the present data instead: davit volume backup ${volume} --force`;
+  return `the volume is new to davit, but ${repository} has ${found} of an earlier ${volume}, which a new one could push out. If the volume lacks that data: davit volume restore ${volume} --from ${repository}. If it has the right data, as after a restore of the coordinator: davit volume backup ${volume} --force`;
 }
 
 /** Returns the changes for a volume that gives up its data, and goes on with an empty volume or older data. */
@@ -71,12 +72,29 @@ export function disownRepositories(state: State, id: VolumeId): readonly Change[
   return record === undefined ? [] : [put({ ...record, ownRepositories: [] })];
 }
 
-/** Returns the changes for a completed transfer. If it has activated a restored backup, the volume owns its repository. */
-export function claimRestoredRepositories(state: State, { id, volumeIds }: VolumeTransfer): readonly Change[] {
+/**
+ * Returns the changes for a completed transfer. If it has activated a restored backup, the volume owns its repository.
+ */
+export function backupChangesAfter(state: State, { id, volumeIds, from }: VolumeTransfer): readonly Change[] {
+  if (from !== undefined) return [];
   return volumeIds.flatMap((volumeId) => {
     const { stagedRestore, ...record } = state.volumeBackup.get(volumeId) ?? { id: volumeId };
-    return stagedRestore?.transferId === id ? [put(withOwnRepository(record, stagedRestore.repository))] : [];
+    return stagedRestore?.transferId === id
+      ? [put(withOwnRepository(withoutRefusal(record), stagedRestore.repository))]
+      : clearBackupRefusal(state, volumeId);
   });
+}
+
+/** Returns the changes for a volume that has got other data. The advice of an earlier refusal would replace that data. */
+export function clearBackupRefusal(state: State, id: VolumeId): readonly Change[] {
+  const record = state.volumeBackup.get(id);
+  return record === undefined || withoutRefusal(record) === record ? [] : [put(withoutRefusal(record))];
+}
+
+function withoutRefusal(record: VolumeBackup): VolumeBackup {
+  const { lastFailures: { backup, ...others } = {}, ...rest } = record;
+  if (backup === undefined || !isBackupRefusal(backup.message)) return record;
+  return Object.keys(others).length === 0 ? rest : { ...rest, lastFailures: others };
 }
 
 function put(record: VolumeBackup): Change {

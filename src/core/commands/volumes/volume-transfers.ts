@@ -18,7 +18,7 @@ import { type Command, type CommandOutcome, unchanged } from "../command.ts";
 import { recordReplacedData } from "./replaced-data.ts";
 import { isMountedGlobally, mountsVolume } from "./volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
-import { claimRestoredRepositories } from "./backup-ownership.ts";
+import { backupChangesAfter } from "./backup-ownership.ts";
 import { putPin, repin } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
@@ -382,7 +382,7 @@ export function completeTransfer(id: VolumeTransfer["id"], keptNames: ReadonlyMa
         kind: "volumeReplica",
         record: { id: replica.id, volumeIds: replica.volumeIds, nodeId: from },
       });
-    for (const change of claimRestoredRepositories(state, transfer)) changeSet.change(change);
+    for (const change of backupChangesAfter(state, transfer)) changeSet.change(change);
     const [toName, fromName] = [to, from].map((node) => state.node.get(node ?? "")?.name ?? "a removed node");
     const newId = idSourceFrom(id);
     for (const volume of volumeIds.flatMap((volumeId) => state.volume.get(volumeId) ?? [])) {

@@ -16,7 +16,7 @@ import { stepToChanges } from "../../plan/step.ts";
 import { type Command, unchanged } from "../command.ts";
 import { mountsVolume } from "./volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
-import { disownRepositories } from "./backup-ownership.ts";
+import { clearBackupRefusal, disownRepositories } from "./backup-ownership.ts";
 import { putPin, repin } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
@@ -257,6 +257,7 @@ export function switchData(
         ? { op: "put", kind: "volumeReplica", record: { ...replica, isAbandoned: true } }
         : { op: "delete", kind: "volumeReplica", id: replica.id },
     );
+  if (exists) for (const change of clearBackupRefusal(state, volume.id)) changeSet.change(change);
   if (!exists && !keepsData) for (const change of disownRepositories(state, volume.id)) changeSet.change(change);
   stopTasksOnOtherNodes(state, changeSet, volume, to, nowMs);
 }
