@@ -106,6 +106,7 @@ describe("If-Match", () => {
       "addImage",
       "addOneOffTemplate",
       "checkNode",
+      "confirmUnknownHostDead",
       "createToken",
       "findMissingBlobs",
       "joinNode",

@@ -203,6 +203,7 @@ test("a volume that was deleted from its node is reported with its second copy, 
 test("after `volume forget` of a deleted volume, its second copy stays as an old copy", async () => {
   const cluster = await started(COPY);
   cluster.disk("n1").entries.delete("data");
+  await cluster.wait(RENEWAL_TURN_MS);
   await cluster.run(forgetData({ ref: "data", node: "n1", isConnected: () => true }));
   expect(await cluster.write("fresh")).toEqual(["fresh"]);
   await cluster.wait(RENEWAL_TURN_MS);
