@@ -5,7 +5,7 @@ import type { JobView, RunView } from "../contract/jobs.ts";
 import type { TaskView } from "../contract/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { MAX_MISSED_COUNT } from "../core/model/job.ts";
-import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
+import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { parseDuration } from "./durations.ts";
 import { waitForChange } from "./poll.ts";
 import { oneService } from "./project/short-names.ts";
@@ -216,6 +216,7 @@ const jobCancel = buildCommand<Omit<WaitFlags, "waitMonitor"> & { readonly run?:
       throw new DavitError("timeout", `tasks of ${job.name} still run after ${formatDuration(timeout)}`, {
         hint: `they stop in the background: see ${progressCommand}`,
       });
+    if (tasks !== undefined) printInfo(this, `${job.name}: cancelled`);
   },
 });
 

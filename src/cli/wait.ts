@@ -289,6 +289,10 @@ function notConvergedError(
   const name = first.service;
   // A first deployment has no version to roll back to, and an automatic rollback has already happened.
   const isFirstVersion = first.tasks.length > 0 && first.tasks.every(({ specVersion }) => specVersion === 1);
+  if (!isUnschedulable && moreSuffix === "" && /^run \d+ cancelled/.test(first.message))
+    return new DavitError("rollout_failed", `${name}: ${first.message}`, {
+      hint: `davit job run ${name} starts a new run`,
+    });
   const failedTasks = first.tasks.filter(hasAttemptFailed);
   const hasNoLogs = failedTasks.length > 0 && failedTasks.every(({ state }) => state === "rejected");
   const canRollBack = first.state !== "rolled_back" && !isFirstVersion;

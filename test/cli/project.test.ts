@@ -406,6 +406,21 @@ test("job cancel ends the active run and stops its task", async () => {
   expect(await running()).toEqual({ shop_seed: 0 });
 });
 
+test("a cancelled run suggests a new run, and the rollback of a job warns about services that wait for it", async () => {
+  const { davit, client, backend, cwd } = await project(
+    "services: { seed: { image: 'seed:${TAG:-v1}', x-davit: { schedule: '0 0 1 1 *' } } }",
+  );
+  const cli = new Harness({ client, cwd });
+  const waiting = cli.run("job", "run", "seed");
+  await until(() => (backend.run(100), cli.stderr !== ""), 30_000);
+  expect((await davit("job cancel seed")).stderr).toContain("shop_seed: cancelled");
+  expect([await waiting, cli.stderr]).toEqual([6, expect.stringContaining("hint: davit job run shop_seed starts")]);
+  await davit("deploy -d", { env: { TAG: "v2" } });
+  expect((await davit("service rollback --detach seed")).stderr).toContain(
+    "davit stack rollback shop returns them too",
+  );
+});
+
 test("logs merges the services in the order of time, also after they were stopped", async () => {
   const { davit, backend, client } = await project("services: { a: { image: a:v1 }, b: { image: b:v1 } }");
   const line = (second: number) =>

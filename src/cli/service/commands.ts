@@ -5,6 +5,7 @@ import type { NodeExplainView, ServiceExplainView, ServicePatch, ServiceView } f
 import { retainedDataNote } from "../../core/commands/volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "../../core/commands/volumes/shared-volumes.ts";
 import { DavitError } from "../../core/model/errors.ts";
+import { isJobMode } from "../../core/model/service-spec.ts";
 import {
   ALWAYS_JSON_FLAG,
   type CliContext,
@@ -247,6 +248,11 @@ const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
       body: flags.to === undefined ? {} : { to: flags.to },
     });
     printResult(this, `${service.name} returns to version ${service.version}`);
+    if (isJobMode(service.mode) && service.stack !== undefined)
+      printInfo(
+        this,
+        `warning: services that wait for this job keep their new version, and start when it succeeds; davit stack rollback ${service.stack} returns them too`,
+      );
     await waitUnlessDetached(this, [expectVersion(service)], flags);
   },
 });
