@@ -2,6 +2,7 @@
 
 import { expect, test, vi } from "vitest";
 import { recordBackup, recordRunFailure } from "../../src/core/commands/volumes/volume-backups.ts";
+import { PREVIOUS_DATA_DELETED } from "../../src/core/facts/volume-backups.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import type { BackupSpec, StackSpec, VolumeSpec } from "../../src/core/model/service-spec.ts";
@@ -71,11 +72,27 @@ test("when a restore with --delete-previous fails, davit does not claim that the
     backend.model.state.volumeBackup.set(id, { id, repository: "/mnt/nas" });
   const cli = new Harness({ client });
   const restored = cli.run("volume", "restore", "shop_data", "--yes", "--delete-previous");
-  await backend.mutate(recordRunFailure(await waitForPendingRun(serving), "connection lost", true));
+  const run = await waitForPendingRun(serving);
+  for (let attempt = 0; attempt < 3; attempt++) await backend.mutate(recordRunFailure(run, "connection lost", false));
+  expect(backend.model.state.volumeBackup.get(run.id)?.ownRepositories).toEqual([]);
   expect(await restored).not.toBe(0);
   expect(cli.stderr).toContain("connection lost. If --delete-previous has already deleted the previous data");
   await cli.run("status");
   expect(cli.stdout).toContain("before you start the volume's services");
+});
+
+test("after a failed import has deleted the previous data, the empty volume counts as new to its repository", async () => {
+  const { backend, client } = await shop();
+  const [{ id } = expect.fail("no volume")] = backend.model.state.volume.values();
+  backend.model.state.volumeBackup.set(id, { id, repository: "/mnt/nas", ownRepositories: ["/mnt/nas"] });
+  const ownedAfter = async (message: string): Promise<unknown> => {
+    backend.receiveVolume = () => Promise.reject(new DavitError("conflict", message));
+    const archive = (async function* () {})();
+    await expect(client.importVolume("shop_data", { deletePrevious: true }, archive)).rejects.toThrow(message);
+    return backend.model.state.volumeBackup.get(id)?.ownRepositories;
+  };
+  expect(await ownedAfter("the archive does not fit")).toEqual(["/mnt/nas"]);
+  expect(await ownedAfter(`the archive does not fit. ${PREVIOUS_DATA_DELETED}`)).toEqual([]);
 });
 
 test("volume snapshots lists backups, and volume restore asks for confirmation before it replaces data", async () => {

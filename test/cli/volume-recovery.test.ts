@@ -165,3 +165,17 @@ test("`volume ls` lists partial data that waits for its deletion on a node that 
   await cli.run("volume", "ls");
   expect(cli.stderr).toContain("partial data (Docker volume davit-incoming-v1) may still be on n2: the node is down");
 });
+
+test("`volume prune` warns before it deletes the old copies of a volume that has no current data", async () => {
+  const { backend, client, id } = await serveShop();
+  backend.model.state.volumePin.set(id, {
+    id,
+    nodeIds: [],
+    staleNodeIds: [N1, asId("removed")],
+    hasReplacedData: true,
+  });
+  const cli = new Harness({ client, answers: ["n"] });
+  await cli.run("volume", "prune");
+  expect(cli.stderr).toContain("shop_data has no current data, so its old data may be all that is left");
+  expect(cli.stdout.match(/may have writes that no other node has/g)).toHaveLength(1);
+});

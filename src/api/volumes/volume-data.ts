@@ -14,6 +14,8 @@ import {
   deletingOldCopies,
   startedTransfers,
 } from "../../core/commands/volumes/volume-transfers.ts";
+import { recordEmptiedVolume } from "../../core/commands/volumes/volume-backups.ts";
+import { PREVIOUS_DATA_DELETED } from "../../core/facts/volume-backups.ts";
 import { staleDataNodesOf } from "../../core/facts/volume-replicas.ts";
 import { NO_SPACE_REASON } from "../../core/facts/volume-transfers.ts";
 import { DavitError, isNoSpaceError, reasonOf } from "../../core/model/errors.ts";
@@ -244,7 +246,8 @@ async function unpack(
   });
   const { replacedFiles, isPreviousDataDeleted } = await backend
     .receiveVolume(nodeId, volume, validatedArchive, deletePrevious)
-    .catch((error: unknown) => {
+    .catch(async (error: unknown) => {
+      if (reasonOf(error).includes(PREVIOUS_DATA_DELETED)) await backend.mutate(recordEmptiedVolume(volume));
       if (!(error instanceof DavitError) || error.message.startsWith(errorPrefix)) throw error;
       throw new DavitError(error.code, `${errorPrefix}: ${error.message}`, error);
     });

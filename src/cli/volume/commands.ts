@@ -245,16 +245,18 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
     for (const volume of kept) printInfo(this, describeKeptData(volume));
     if (unused.length + withStaleData.length === 0) return printResult(this, "there is nothing to delete");
     const sizes = await listIfSupported(client("GET /v1/volume-sizes"));
+    const isAway = (node: string): boolean => downNodes.includes(node) || !nodeViews.some(({ name }) => name === node);
+    for (const { name, nodes } of withStaleData)
+      if (nodes.length === 0)
+        printInfo(this, `warning: ${name} has no current data, so its old data may be all that is left`);
     for (const { name, oldOn = [], lastUsed } of withStaleData)
       for (const node of oldOn) {
-        const note = downNodes.includes(node)
-          ? " (the node is down; the copy may have writes that no other node has)"
-          : "";
+        const note = isAway(node) ? " (the node is down; the copy may have writes that no other node has)" : "";
         const size = withNote(renderSize(sizes, name, node), renderLastUse(lastUsed, node, this.nowMs()));
         printResult(this, `old copy of ${name} on ${node}: ${size}${note}`);
       }
-    for (const { name, nodes, replaced } of unused) {
-      const locations = nodes.map((node) => `${renderSize(sizes, name, node)} on ${node}`);
+    for (const { name, nodes, removedNodes = [], replaced } of unused) {
+      const locations = [...nodes, ...removedNodes].map((node) => `${renderSize(sizes, name, node)} on ${node}`);
       printResult(
         this,
         `volume ${name}: ${withNote(locations.join(", ") || "no data", replaced && `replaced ${formatAge(replaced.at, this.nowMs())} ago`)}`,
@@ -311,7 +313,7 @@ const volumeForget = buildCommand<{ readonly node?: string }, [string], CliConte
     printResult(
       this,
       node === undefined
-        ? `the services of ${name} start with an empty volume; the old data stays on its node`
+        ? `the services of ${name} start with an empty volume, once a node without an old copy can run them; the old data stays on its node`
         : `${name} is used on ${node} from now on`,
     );
   },

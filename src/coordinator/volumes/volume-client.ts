@@ -1,5 +1,6 @@
 // Measures, exports, imports and moves the data of volumes on nodes, through their agents.
 
+import { PREVIOUS_DATA_DELETED } from "../../core/facts/volume-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import { parseStagingName, stagingName } from "../../core/model/staging-volume.ts";
@@ -127,14 +128,10 @@ async function receive(
     await operations.call(node, "discardStaging", request).catch(() => undefined);
     if (!progress.isPreviousDataDeleted) throw cause;
     const code = cause instanceof DavitError ? cause.code : "unavailable";
-    throw new DavitError(
-      code,
-      `${reasonOf(cause)}. The previous data was deleted to make space, so the volume is empty`,
-      {
-        hint: "remove the cause and import again, before you start the volume's services",
-        cause,
-      },
-    );
+    throw new DavitError(code, `${reasonOf(cause)}. ${PREVIOUS_DATA_DELETED}`, {
+      hint: "remove the cause and import again, before you start the volume's services. To go back, see davit volume ls: a second copy returns with davit volume use, and a backup with davit volume restore",
+      cause,
+    });
   }
 }
 

@@ -118,3 +118,6 @@ export type BackupOperations = {
 
 /** The tag of a snapshot that is incomplete because some files could not be read. */
 export const INCOMPLETE_TAG = "davit-incomplete";
+
+/** Begins the error about a snapshot with another layout. It is found only after the snapshot was restored. */
+export const FOREIGN_SNAPSHOT_MESSAGE = "davit did not make backup";

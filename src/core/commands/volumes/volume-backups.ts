@@ -10,10 +10,11 @@ import type { NodeId, VolumeId } from "../../model/ids.ts";
 import type { EventDraft, Volume } from "../../model/records.ts";
 import type { BackupRun, BackupOperation, BackupSource, VolumeBackup } from "../../model/volume-backup.ts";
 import { applyChanges, copyState, type State, type World } from "../../model/world.ts";
+import { FOREIGN_SNAPSHOT_MESSAGE } from "../../protocol/backup-calls.ts";
 import { type Command, type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { findByNameOrId } from "../resolve.ts";
-import { ownsRepository } from "./backup-ownership.ts";
+import { disownRepositories, ownsRepository } from "./backup-ownership.ts";
 import { unclaimedVolume } from "./backup-sources.ts";
 import { resolveDataSource, resolveImportTarget, importVolume } from "./volume-transfers.ts";
 import { forgetData } from "./volumes.ts";
@@ -340,6 +341,20 @@ export function recordRestoreStaged(
   };
 }
 
+/**
+ * Records that an import has deleted the volume's data and then failed. Whatever tasks write now does not continue the
+ * backups, so it must not push them out.
+ */
+export function recordEmptiedVolume(volume: Volume): Update {
+  return (state) => {
+    const changeSet = new ChangeSet();
+    for (const change of disownRepositories(state, volume.id)) changeSet.change(change);
+    const message = `volume ${volume.name} is empty: an import with --delete-previous deleted its data, and then failed`;
+    changeSet.event(volumeEvent(volume, "volume.emptied", message));
+    return changeSet.finish(undefined);
+  };
+}
+
 /** Saves the reason why a run is waiting, so that users can see it. */
 export function recordWaitReason(id: VolumeId, runId: BackupRun["id"], message: string): Update {
   return (state) => {
@@ -373,9 +388,12 @@ export function recordRunFailure({ id, runId, nowMs }: FinishedRun, message: str
       return changeSet.finish(undefined);
     }
     const rest = withoutRun(before, runId, run.kind);
-    const finalMessage = run.mayDeletePrevious === true ? `${message}. ${PREVIOUS_DATA_WARNING}` : message;
+    // A restore that is refused at its first attempt has deleted nothing.
+    const mayBeEmpty = run.mayDeletePrevious === true && (failures > 1 || message.includes(FOREIGN_SNAPSHOT_MESSAGE));
+    const finalMessage = mayBeEmpty ? `${message}. ${PREVIOUS_DATA_WARNING}` : message;
     const record = {
       ...rest,
+      ...(mayBeEmpty ? { ownRepositories: [] } : {}),
       lastFailures: {
         ...rest.lastFailures,
         [run.kind]: { atMs: nowMs, message: finalMessage, ...(madeNoSnapshot && { madeNoSnapshot }) },

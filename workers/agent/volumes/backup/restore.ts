@@ -6,7 +6,11 @@ import { basename, dirname } from "node:path";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { VolumeId } from "../../../../src/core/model/ids.ts";
 import { stagingName } from "../../../../src/core/model/staging-volume.ts";
-import type { RestoreRequest, VerifyResult } from "../../../../src/core/protocol/backup-calls.ts";
+import {
+  FOREIGN_SNAPSHOT_MESSAGE,
+  type RestoreRequest,
+  type VerifyResult,
+} from "../../../../src/core/protocol/backup-calls.ts";
 import { listFirstItems } from "../../../../src/core/protocol/restic-output.ts";
 import { checkUnused, deletePreviousData } from "../previous-data.ts";
 import { availableSpace, usedSpace } from "../space.ts";
@@ -77,7 +81,7 @@ async function restoreInto(restic: Restic, request: RestoreRequest, path: string
   if ((await readdir(parent)).some((name) => !expectedNames.includes(name)))
     throw new DavitError(
       "conflict",
-      `davit did not make backup ${id}: its files are not in a folder ${basename(path)}`,
+      `${FOREIGN_SNAPSHOT_MESSAGE} ${id}: its files are not in a folder ${basename(path)}`,
     );
 }
 
