@@ -10,6 +10,7 @@ import type { BackupTarget } from "../../../src/coordinator/volumes/repository-c
 import { VolumeBackupController } from "../../../src/coordinator/volumes/volume-backup-controller.ts";
 import { backUpVolume, restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
 import { completeTransfer, endTransfer } from "../../../src/core/commands/volumes/volume-transfers.ts";
+import { forgetData } from "../../../src/core/commands/volumes/volumes.ts";
 import type { Snapshot, VolumeBackup } from "../../../src/core/model/volume-backup.ts";
 import type { State, World } from "../../../src/core/model/world.ts";
 import { Shop } from "../../core/commands/shop-with-data.ts";
@@ -158,7 +159,9 @@ test.each([
 
 test("when neither a volume's previous backup repository nor its new one can be read, the restore's error names both", async () => {
   const { context } = await restoreAfterChange("/new", []);
-  expect(context.events.find(({ type }) => type === "volume.restore_failed")?.message).toMatch(/\/old \(has the last backup\): unable .*; \/new: unable/);
+  expect(context.events.find(({ type }) => type === "volume.restore_failed")?.message).toMatch(
+    /\/old \(has the last backup\): unable .*; \/new: unable/,
+  );
 });
 
 test("a volume restore receives the time span in which backups failed, even if davit 0.2.0 recorded the failure", async () => {
@@ -221,6 +224,13 @@ test("a volume that starts empty after its data was given up is not backed up ov
   await story.backUp();
   story.shop.remove(story.shop.dataNode);
   story.shop.forget();
+  expect(await story.backUp()).toContain("the volume is new");
+});
+
+test("after `volume forget --node` on its own node, a volume is not backed up over its earlier backups", async () => {
+  const story = new Scenario([]);
+  await story.backUp();
+  story.shop.run(forgetData({ ref: "data", node: story.shop.dataNode, isConnected: () => true }));
   expect(await story.backUp()).toContain("the volume is new");
 });
 

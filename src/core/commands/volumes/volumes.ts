@@ -257,8 +257,9 @@ export function switchData(
         ? { op: "put", kind: "volumeReplica", record: { ...replica, isAbandoned: true } }
         : { op: "delete", kind: "volumeReplica", id: replica.id },
     );
-  if (exists) for (const change of clearBackupRefusal(state, volume.id)) changeSet.change(change);
-  if (!exists && !keepsData) for (const change of disownRepositories(state, volume.id)) changeSet.change(change);
+  // Even on the same node the data may be gone: davit notices a deletion only at the next inventory.
+  const backupChanges = exists ? clearBackupRefusal(state, volume.id) : disownRepositories(state, volume.id);
+  for (const change of backupChanges) changeSet.change(change);
   stopTasksOnOtherNodes(state, changeSet, volume, to, nowMs);
 }
 
