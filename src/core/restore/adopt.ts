@@ -7,6 +7,8 @@ import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { serviceNameOf } from "../facts/tasks.ts";
 import type { Change, Task } from "../model/records.ts";
 import type { MeshNode, RoutesSection } from "../model/routes.ts";
+import { withoutSleep } from "../model/scale.ts";
+import { isJobMode } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { deleteTaskRecords } from "../plan/step.ts";
 import { adoptService } from "./adopt-service.ts";
@@ -38,6 +40,7 @@ export function adopt(backup: State, reports: NodeReports, context: AdoptionCont
     const allTasks = reportedTasks.filter(({ assignment }) => assignment.serviceId === id);
     adoptService(draft, id, { newerTasks: tasks, allTasks }, routes);
   }
+  stopSupersededServices(draft, backup, reportedTasks);
   cancelRuns(draft, backup, endedTasks);
   cancelDeletions(draft, backup);
   cancelExpiries(draft);
@@ -67,6 +70,26 @@ function tasksEndedSinceBackup(
     if (!reports.has(task.nodeId)) return false;
     return task.desired === "running" ? !runningIds.has(task.id) : !assignedIds.has(task.id);
   });
+}
+
+/**
+ * Stops the services that were removed after the backup and deployed again under the same name, if the new one runs with
+ * volumes. Otherwise both would write to the same data.
+ */
+function stopSupersededServices(draft: AdoptionDraft, backup: State, reportedTasks: readonly FoundTask[]): void {
+  const assignments = reportedTasks.map(({ assignment }) => assignment);
+  const successors = assignments.filter(
+    ({ serviceId, volumes }) => !backup.service.has(serviceId) && volumes.length > 0,
+  );
+  for (const service of backup.service.values()) {
+    const { id, name, index, mode } = service;
+    if (isJobMode(mode) || !successors.some(({ serviceName }) => serviceName === name)) continue;
+    if (assignments.some(({ serviceId }) => serviceId === id)) continue;
+    draft.apply({ op: "put", kind: "service", record: { ...withoutSleep(service), stopped: true, index: index + 1 } });
+    draft.addNote(
+      `${name} is stopped, because a newer service of that name runs with its volumes. Deploy the stack again to replace both`,
+    );
+  }
 }
 
 /** Cancels job runs whose tasks have ended since the backup. Their result is unknown, so they are not run again. */
@@ -123,6 +146,7 @@ function reportEmptySlots(draft: AdoptionDraft, endedTasks: readonly Task[]): vo
       task.desired === "running" &&
       task.run === undefined &&
       state.service.has(task.serviceId) &&
+      state.service.get(task.serviceId)?.stopped !== true &&
       !filledSlots.has(slotOf(task)),
   );
   for (const tasks of Map.groupBy(tasksOfEmptySlots, ({ serviceId }) => serviceId).values()) {

@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import type { Command } from "../../../src/core/commands/command.ts";
 import { addImage } from "../../../src/core/commands/images.ts";
 import { updateNode } from "../../../src/core/commands/nodes.ts";
+import { removeService } from "../../../src/core/commands/services.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { previewExpiries, removeExpiredPreview, withLifetime } from "../../../src/core/commands/stacks/previews.ts";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
@@ -341,4 +342,22 @@ describe("images after a restore", () => {
     const { state } = expectRedeployKeepsTasks(now, backup, "web:1");
     expect([...state.serviceVersion.values()].at(-1)?.imageDigest).toBe("sha256:b");
   });
+});
+
+test("a service that was removed and deployed again after the backup does not get a second writer on its volume", () => {
+  const now = clusterOf(1);
+  const deploy = deployStack(stackOf("shop", [serviceOf("shop", "db", { replicas: 1, volume: "shop_data" })]));
+  const apply = (command: Command<unknown>): void => {
+    applyChanges(now.state, command(now.state, commandContext(now.nowMs, `${now.nowMs}`)).changes);
+    now.run(60_000);
+  };
+  apply(deploy);
+  const backup = copyState(now.state);
+  apply(removeService({ ref: "shop_db" }));
+  apply(deploy);
+  const { world, notes } = restored(now, backup);
+  world.run(60_000);
+  expect(runningIds(now)).toHaveLength(1);
+  expect(runningIds(world)).toEqual(runningIds(now));
+  expect(notes.join()).toContain("shop_db is stopped");
 });
