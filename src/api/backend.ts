@@ -99,11 +99,11 @@ export interface Backend {
   recovery(): RecoveryView;
   /** The status of each controller, in the order in which they started. */
   controllers(): readonly ControllerStatus[];
-  /** Returns what a node's engine knows about an image. */
+  /** Inspects an image in a node's container engine. */
   inspectImage(node: NodeId, request: InspectImageRequest): Promise<InspectImageResponse>;
   /** Makes a node ask the image's registry for its digest. Rejects with `not_found` if its agent is too old. */
   resolveImage(node: NodeId, image: string): Promise<ResolveImageResponse>;
-  /** The layers of stored images. */
+  /** Stores the layers of images that were pushed to the cluster. */
   readonly blobs: BlobStore;
   /**
    * Joins a host on behalf of `actor` and resolves with the node's id once it is ready. Rejects with DavitError.
@@ -168,7 +168,7 @@ export interface Backend {
   readVolume(id: NodeId, volume: Volume): AsyncGenerator<Uint8Array, void>;
   /**
    * Unpacks an archive on a node into a staging area beside the volume, and cleans up on failure. With
-   * `mayDeletePrevious`, the volume's files are deleted if the disk has no space for both.
+   * `mayDeletePrevious`, the volume's existing files are deleted if the disk cannot hold both the old and the new data.
    */
   receiveVolume(
     id: NodeId,
@@ -176,13 +176,16 @@ export interface Backend {
     archive: AsyncIterable<Uint8Array>,
     mayDeletePrevious: boolean,
   ): Promise<ImportedArchive>;
-  /** Deletes the data that `receiveVolume` staged. */
+  /** Deletes the data that `receiveVolume` unpacked into the staging area. */
   discardVolume(id: NodeId, volume: Volume): Promise<void>;
-  /** Rejects with `conflict` if the state of the nodes would make the last step of this volume move fail. */
+  /**
+   * Checks a volume move before it starts. Rejects with `conflict` if the move would fail at its last step, given the
+   * nodes' current state.
+   */
   checkMove(transfer: VolumeTransfer): Promise<void>;
   /** Lists the backups of a volume, oldest first. The given node reads them from the backup repository. */
   volumeSnapshots(volume: Volume, viaNode: NodeId): Promise<readonly Snapshot[]>;
-  /** Like `volumeSnapshots`, for backups whose volume need not exist. */
+  /** Like `volumeSnapshots`, but for any repository and volume name, so the volume need not exist in the cluster. */
   sourceSnapshots(source: BackupSource, viaNode: NodeId): Promise<readonly Snapshot[]>;
   /** Resource usage of nodes, services and tasks. */
   readonly usage: UsageBackend;
@@ -238,7 +241,7 @@ export type NodeContact = {
   readonly needsUpgrade: boolean;
   /** Set if the node refuses this coordinator: the reason, and the command that fixes it. */
   readonly refusal?: string | undefined;
-  /** Set while the coordinator changes nothing, because too few nodes accept it. */
+  /** Set while the coordinator has paused all changes, because too few nodes accept it as their coordinator. */
   readonly pause?: CoordinatorPause | undefined;
   /** How long the node has been running with outdated routes (its network configuration), in milliseconds. */
   readonly routesBehindMs: number;

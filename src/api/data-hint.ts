@@ -31,15 +31,15 @@ export function dataHint(world: World, nowMs: number, { mode }: Service, names: 
 }
 
 export function isDataUnavailable(world: World, service: Service, names: readonly string[]): boolean {
-  // The time changes only the wording of a hint.
+  // The time affects only the wording of a hint, so any value will do.
   return dataHint(world, 0, service, names) !== undefined;
 }
 
 function hintForVolume(world: World, nowMs: number, volume: Volume): string | undefined {
   const { state } = world;
   const { id, name } = volume;
-  const hold = volumeHold(state, volume);
-  if (hold !== undefined) return hold.hint;
+  const blocker = volumeHold(state, volume);
+  if (blocker !== undefined) return blocker.hint;
   const { nodeIds = [], isMissing } = state.volumePin.get(id) ?? {};
   const view = volumeView(state, volume);
   const ageMsOf = (time: string): number => nowMs - Date.parse(time);
@@ -87,11 +87,18 @@ function hintForOldCopies({ state, presence }: World, volumes: readonly Volume[]
 }
 
 /** Returns the hint for a volume whose data is on this node, or undefined if the node is available. */
-function hintForNode(world: World, node: Node | undefined, volume: string, withoutNode: string): string | undefined {
-  if (node === undefined) return `add the host again with davit node add. If it is gone for good, ${withoutNode}`;
+function hintForNode(
+  world: World,
+  node: Node | undefined,
+  volume: string,
+  adviceIfNodeIsGone: string,
+): string | undefined {
+  if (node === undefined)
+    return `add the host again with davit node add. If it is gone for good, ${adviceIfNodeIsGone}`;
   if (node.confirmedDeadAtMs !== undefined)
-    return `if ${node.name} works again, run davit node activate ${node.name}. Otherwise ${withoutNode}`;
-  if (world.presence.get(node.id) !== "ready") return `bring the node back. If it is gone for good, ${withoutNode}`;
+    return `if ${node.name} works again, run davit node activate ${node.name}. Otherwise ${adviceIfNodeIsGone}`;
+  if (world.presence.get(node.id) !== "ready")
+    return `bring the node back. If it is gone for good, ${adviceIfNodeIsGone}`;
   if (engineCondition(world.state, node.id) !== undefined) return `start or restart Docker on ${node.name}`;
   if (node.availability === "active") return undefined;
   return `run davit node activate ${node.name}, or move the data with davit volume move ${volume}`;

@@ -39,7 +39,7 @@ export type ExecContext = {
   readonly c: ApiContext;
   /** The node that runs the task. */
   readonly node: Node | undefined;
-  /** Encodes a frame of the agent for the user. By default it is unchanged. */
+  /** Encodes a frame from the agent before it is sent to the user. By default, frames are forwarded unchanged. */
   readonly encodeFrame?: (frame: ExecFrame) => Uint8Array;
 };
 

@@ -20,8 +20,9 @@ const LOCAL_IMAGE_REASON = "it was built or loaded on a node";
 type ResolvedCommand<Result> = { readonly command: Command<Result>; readonly warnings: readonly string[] };
 
 /**
- * Looks up the tags that the command needs, and returns the command with their digests. A tag that cannot be resolved
- * blocks nothing, except that `pull` throws `unavailable` if a registry has resolved the tag before.
+ * Looks up the tags that the command needs, and returns the command with their digests. If a tag cannot be resolved,
+ * the command runs without a new digest. The exception is `pull`: it throws `unavailable` if the service already has a
+ * digest for that tag.
  */
 export async function withImageDigests<Result>(
   backend: Backend,
@@ -107,7 +108,8 @@ async function resolveTag(backend: Backend, { image, refresh }: DigestLookup): P
     return { reason: "no node can ask its registry: the nodes are down, or their agents need davit upgrade" };
   const localDigests = new Set(nodes.filter(({ isPresent }) => isPresent).map(({ digest }) => digest));
   if (!refresh && localDigests.has(undefined)) return { reason: LOCAL_IMAGE_REASON };
-  // As in Docker, an image that is present is not updated. The registry must still have it, for the other nodes.
+  // As in Docker, an image that a node already has is not updated. Check that the registry has it too, for the other
+  // nodes.
   const reference = !refresh && localDigests.size === 1 ? `${image}@${[...localDigests].join("")}` : image;
   return await askRegistry(
     backend,

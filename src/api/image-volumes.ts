@@ -1,5 +1,6 @@
-// Finds the paths that an image declares with VOLUME and at which its service mounts nothing. A new task starts with a
-// new volume there, so deployments warn about them. Only nodes have the images, so their agents are asked.
+// Finds the paths that an image declares with VOLUME and at which its service mounts nothing. Each new task gets an
+// empty volume there, so deployments warn about these paths. The coordinator does not have the images, so it asks the
+// agents.
 
 import { posix } from "node:path";
 import type { UnmountedVolumeView } from "../contract/images.ts";

@@ -44,9 +44,8 @@ export function ingressStatsView(
   const services = [...state.service.values()]
     .filter(({ id }) => onlyServiceId === undefined || id === onlyServiceId)
     .flatMap(({ id, name }) => {
-      const nodes = nodeResults.flatMap(({ node, stats: figures }) => {
-        const serviceStats =
-          typeof figures === "string" ? undefined : figures.find(({ serviceId }) => serviceId === id);
+      const nodes = nodeResults.flatMap(({ node, stats }) => {
+        const serviceStats = typeof stats === "string" ? undefined : stats.find(({ serviceId }) => serviceId === id);
         return serviceStats === undefined ? [] : [{ node: node.name, figures: serviceStats.figures }];
       });
       return nodes.length === 0
@@ -55,8 +54,8 @@ export function ingressStatsView(
     });
   return {
     services: services.sort((a, b) => (a.service < b.service ? -1 : 1)),
-    missing: nodeResults.flatMap(({ node, stats: figures }) =>
-      typeof figures === "string" ? [{ node: node.name, reason: figures }] : [],
+    missing: nodeResults.flatMap(({ node, stats }) =>
+      typeof stats === "string" ? [{ node: node.name, reason: stats }] : [],
     ),
   };
 }

@@ -92,8 +92,8 @@ export function renderMetrics(
     ...backupLines(world),
     ...usageLines(world, readings),
     ...headerLines("davit_ingress_scraped", "gauge", "1 if these metrics include the ingress proxy of the node"),
-    ...nodeResults.map(({ node, stats: figures }) =>
-      sampleLine("davit_ingress_scraped", { node: node.name }, typeof figures === "string" ? 0 : 1),
+    ...nodeResults.map(({ node, stats }) =>
+      sampleLine("davit_ingress_scraped", { node: node.name }, typeof stats === "string" ? 0 : 1),
     ),
     ...headerLines("davit_ingress_responses_total", "counter", "Responses by status class"),
     ...rows.flatMap(({ figures: stats, labels }) =>

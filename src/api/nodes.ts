@@ -273,7 +273,10 @@ function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonl
 
 type ConditionViews = NonNullable<NodeView["conditions"]>;
 
-/** The conditions of a disconnected node are left out, because they may be stale. */
+/**
+ * Returns the node's conditions (health problems such as a full disk). Returns none for a disconnected node, because
+ * its last report may be stale.
+ */
 function conditionViews({ state, presence }: World, { id }: Node): ConditionViews {
   if (presence.get(id) !== "ready") return [];
   return CONDITION_NAMES.flatMap((name) => {

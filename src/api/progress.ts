@@ -111,7 +111,10 @@ function stopOutcome(world: World, tasks: readonly Task[]): Outcome {
   return { state: "converged", done: true, ok: true, message: `stopped${suffix}` };
 }
 
-/** The task of an ended job run may still have the desired state "running". */
+/**
+ * Whether the task has exited and will not be restarted. The desired state does not show this: the task of a finished
+ * job run may still have the desired state "running".
+ */
 function hasExitedForGood(state: State, task: Task): boolean {
   const status = state.taskStatus.get(task.id);
   return status?.exhausted === true && hasTerminated(status);
@@ -350,8 +353,8 @@ function placementFailureMessage(world: World, summary: ServiceSummary): string 
 }
 
 /**
- * Whether the task is stranded (down, on a node whose Docker does not respond) and will be replaced soon. The planner
- * only waits a few seconds in case Docker is restarting.
+ * Whether the task is stranded (down, on a node whose Docker does not respond) and will be replaced soon. The
+ * replacement is delayed by only a few seconds, in case Docker is restarting.
  */
 function isAboutToBeReplaced(world: World, { service, version }: ServiceSummary, task: Task): boolean {
   if (!isStranded(world, task) || task.onlyNode !== undefined || version.spec.replaceAfterMs !== undefined)

@@ -154,11 +154,11 @@ export function serviceProblem(
  */
 function replacementProblem({ state }: World, task: Task): ServiceView["problem"] {
   const isWaiting = task.waitsFor === "task" || task.onlyPrepare === true;
-  const old = isWaiting && task.replaces !== undefined ? state.task.get(task.replaces) : undefined;
-  const engine = engineCondition(state, old?.nodeId);
-  if (old?.nodeId === undefined || engine === undefined || hasTerminated(state.taskStatus.get(old.id)))
+  const predecessor = isWaiting && task.replaces !== undefined ? state.task.get(task.replaces) : undefined;
+  const engine = engineCondition(state, predecessor?.nodeId);
+  if (predecessor?.nodeId === undefined || engine === undefined || hasTerminated(state.taskStatus.get(predecessor.id)))
     return undefined;
-  const node = state.node.get(old.nodeId)?.name;
+  const node = state.node.get(predecessor.nodeId)?.name;
   return {
     cause: "replacement_blocked",
     reason: `${taskName(task, state)}: the old task must stop first, but ${engine.reason} on ${node}`,
@@ -204,8 +204,8 @@ function isInCrashLoop(status: TaskStatus | undefined, nowMs: number): boolean {
 }
 
 /**
- * Returns the problem of a service without tasks that is global or scaled to zero while idle, if no node could run its
- * first task.
+ * Returns a placement problem if a service has no tasks and no node could run its first one. Applies to global
+ * services, and to services that are scaled to zero while idle.
  */
 export function firstTaskProblem(
   world: World,

@@ -301,7 +301,10 @@ export function serviceView(
   };
 }
 
-/** Computing the usage reads all tasks, so it is done only if needed, and once for a list of services. */
+/**
+ * Returns a function that computes the cluster's resource usage on its first call and caches it, because the
+ * computation reads all tasks.
+ */
 function lazyUsage(world: World): () => ClusterUsage {
   let usage: ClusterUsage | undefined;
   return () => (usage ??= new ClusterUsage(world.state, world.routesGeneration > 0));

@@ -65,7 +65,7 @@ export function systemHandlers(deps: ApiDependencies): Handlers<typeof contract>
         requestedSince === undefined && !past && query.last === undefined
           ? undefined
           : await backend.events(requestedSince ?? 0, 1);
-      // Without an explicit start, begin at the oldest stored event, or at the last `last` events.
+      // Without an explicit start, send all stored events, or only the newest `query.last` of them.
       const since =
         requestedSince ??
         (page === undefined ? undefined : Math.max(0, page.oldestSeq - 1, page.newestSeq - (query.last ?? Infinity)));

@@ -11,7 +11,7 @@ const GLOBAL_FLAGS: ReadonlyMap<string, string> = new Map([
     (flag) => [flag, flag] as const,
   ),
 ]);
-/** The commands that read a whole Compose file. They call the stack's name --name. */
+/** The commands that read a whole Compose file. Their flag for the stack's name is --name. */
 const FILE_COMMANDS = ["deploy", "export", "stack config"];
 const PROJECT_COMMANDS = "ps logs exec run cp port-forward restart stop start down".split(" ");
 

@@ -148,8 +148,9 @@ export async function loadCompose(
 }
 
 /**
- * Returns the stack's name and applies the file's context, without loading the whole file. Returns undefined if there
- * is neither a Compose file nor COMPOSE_PROJECT_NAME. Throws `invalid_input` if the name cannot be read.
+ * Returns the stack's name without loading the whole Compose file, and selects the cluster that the file names in
+ * `x-davit.context`. Returns undefined if there is neither a Compose file nor COMPOSE_PROJECT_NAME. Throws
+ * `invalid_input` if the name cannot be read.
  */
 export async function findStackName(context: CliContext, flags: ComposeFlags): Promise<string | undefined> {
   const source = await readInput(context, flags);
@@ -242,8 +243,9 @@ async function readInput(
 }
 
 /**
- * Loads the stack and bundles its functions. The loader is synchronous and cannot await the bundler, so a first pass
- * only collects the functions' source files. Their bundles are added to `bundles`.
+ * Loads the stack and bundles the source files of its serverless functions. The loader is synchronous and cannot await
+ * the bundler, so a first pass only collects the source files, and a second pass uses the bundles. The bundles are
+ * added to `bundles`.
  */
 export async function loadWithBundles(
   { cwd }: CliContext,
@@ -268,7 +270,7 @@ function toErrorDetail({ at, path, message }: Problem): DavitError["details"][nu
   return { at, ...(path === "" ? {} : { where: path }), message };
 }
 
-/** Returns the paths relative to `cwd`, or none if there is no Compose file. */
+/** Returns the paths of the Compose files, relative to `cwd`. Empty if there is no Compose file. */
 function findFiles(cwd: string, flags: ComposeFlags, fromVariable: string | undefined): readonly string[] {
   if (flags.file !== undefined && flags.file.length > 0) return flags.file;
   if (fromVariable !== undefined && fromVariable !== "") return fromVariable.split(":").filter((name) => name !== "");

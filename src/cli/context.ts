@@ -91,7 +91,9 @@ export function printInfo(context: CliContext, text: string): void {
   context.process.stderr.write(`${text}\n`);
 }
 
-/** Names the cluster before a plan, unless it is the coordinator on this machine. */
+/**
+ * Prints which cluster the command acts on, before a plan is shown. Prints nothing for the default, local coordinator.
+ */
 export function printCluster(context: CliContext): void {
   const cluster = context.cluster.current;
   if (isOneOfSeveral(cluster)) printInfo(context, `cluster: ${describeCluster(cluster)}`);

@@ -87,8 +87,8 @@ function exitWithError(error: unknown, asJson: boolean): never {
 }
 
 /**
- * Resolves when standard error has failed, after which it never reports that it is flushed. Exits silently on a broken
- * pipe, as in `davit ps 2>&1 | head`.
+ * Returns a promise that resolves if standard error fails, because a failed stream never reports that it is flushed. On
+ * a broken pipe, as in `davit ps 2>&1 | head`, the process exits silently.
  */
 function watchStderr(): Promise<void> {
   return new Promise((resolve) => {

@@ -14,7 +14,7 @@ export class RepeatedFailures {
   readonly #versionByService: ReadonlyMap<string, number>;
   readonly #streakByTask = new Map<string, FailureStreak>();
 
-  /** Only tasks of these versions count, because the tasks that an update replaces may have been failing for long. */
+  /** Counts only tasks of these versions, because the tasks that an update replaces may have been failing before it. */
   constructor(versionByService: ReadonlyMap<string, number>) {
     this.#versionByService = versionByService;
   }
@@ -46,7 +46,10 @@ export class RepeatedFailures {
     return count;
   }
 
-  /** A task that has failed is not starting, nor is one that waits for a node or for a dependency. */
+  /**
+   * Whether a service has a task that is starting normally. Tasks that failed, or that wait for a node or a dependency,
+   * do not count.
+   */
   #isStarting({ done, tasks }: ProgressView): boolean {
     const isStartingTask = (task: TaskView): boolean =>
       task.desired === "running" &&

@@ -132,7 +132,7 @@ const rolloutHistory = buildCommand<{ readonly json: boolean }, [string], CliCon
 });
 
 export function renderHistory(versions: readonly VersionHistoryView[], nowMs: number): string {
-  // Without running tasks, the mark shows the version that the next task gets.
+  // The asterisk marks the versions that have running tasks. If there are none, it marks the current version.
   const hasRunningTasks = versions.some(({ running = 0 }) => running > 0);
   const isMarked = ({ running = 0, isCurrent }: VersionHistoryView): boolean =>
     hasRunningTasks ? running > 0 : isCurrent;
@@ -153,10 +153,13 @@ export function renderHistory(versions: readonly VersionHistoryView[], nowMs: nu
   );
 }
 
-/** The message of a version that a requested or an automatic rollback has replaced. */
+/** Matches the outcome message of a version that was replaced by a manual or automatic rollback. */
 const ROLLBACK_REASON = /^(?:rolled back|version \d+ failed)/;
 
-/** The API has the state of the rollout to each version. There, `rolled_back` marks the version that came back. */
+/**
+ * Returns the text for the RESULT column. In the API, `rolled_back` is the state of the version that a rollback
+ * returned to, so it is shown as "restored".
+ */
 function outcomeOf({ outcome }: VersionHistoryView): string {
   if (outcome?.state === "rolled_back") return "restored";
   if (outcome?.state === "rolling_back") return "restoring";

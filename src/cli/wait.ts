@@ -23,7 +23,10 @@ export type AwaitedService = {
    * them.
    */
   readonly expected?: Pick<ServiceView, "version" | "mode">;
-  /** A version that the command asked for or left in place. An automatic rollback to it is no failure of the command. */
+  /**
+   * The version that the command requested or left unchanged. An automatic rollback to this version does not count as a
+   * failure of the command.
+   */
   readonly acceptedVersion?: number;
 };
 export type WaitOptions = {
@@ -77,7 +80,10 @@ export function expectVersion({ id, name, version, mode }: ServiceView): Awaited
   return { id, name, expected: { version, mode } };
 }
 
-/** Marks a service whose wait does not fail because of a rollback to this version. */
+/**
+ * Returns the service with its current version marked as accepted, so that a rollback to that version does not fail the
+ * wait.
+ */
 export function acceptVersion({ id, name, version }: ServiceView): AwaitedService {
   return { id, name, acceptedVersion: version };
 }
@@ -132,7 +138,10 @@ export async function waitForServices(
   }
 }
 
-/** Progress reports an automatic rollback as a failure until the next change, also to commands that did not cause it. */
+/**
+ * Treats rollbacks from earlier updates as successes. The coordinator keeps reporting an automatic rollback as a
+ * failure until the service's next change, even to commands that did not cause it.
+ */
 async function acceptEarlierRollbacks(
   context: CliContext,
   services: readonly AwaitedService[],
@@ -202,11 +211,11 @@ async function followProgress(
       for await (const views of client.progress(ids, { waitMonitor: options.waitMonitor }, signal)) {
         const progress = views.map((view) => withServiceName(view, services));
         outage.end();
-        const judgedProgress = failures.apply(progress);
-        onProgress(judgedProgress);
+        const progressWithFailures = failures.apply(progress);
+        onProgress(progressWithFailures);
         printer.show(progress);
-        // Other services may wait for the failing one, so the stream would not end.
-        if (judgedProgress.some((view, index) => view.done !== progress[index]?.done)) return;
+        // Stop if a service keeps failing. Other services may be waiting for it, so the stream would never end.
+        if (progressWithFailures.some((view, index) => view.done !== progress[index]?.done)) return;
       }
       return;
     } catch (error) {
@@ -217,7 +226,10 @@ async function followProgress(
   }
 }
 
-/** Leaves out jobs, which have their own limit of attempts. */
+/**
+ * Returns the expected version of each service, by ID. Jobs are left out, because they have their own limit on
+ * attempts.
+ */
 function expectedVersions(services: readonly AwaitedService[]): ReadonlyMap<string, number> {
   return new Map(
     services.flatMap(({ id, expected }) =>

@@ -1,5 +1,5 @@
-// Opens streams to containers: commands, one-off containers, copies of files, and TCP connections. Input and output
-// travel as exec frames over a WebSocket.
+// Opens streams to containers, for running commands, running one-off containers (`davit run`), copying files and
+// forwarding TCP connections. Input and output travel as exec frames over a WebSocket.
 
 import { DavitError } from "../core/model/errors.ts";
 import { ACK_HEADER, encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "../core/protocol/exec-frames.ts";
@@ -27,7 +27,7 @@ export type OneOffQuery = Omit<ExecQuery, "argv"> & {
 /** A command running in a task's container. */
 export interface ExecStream {
   write(bytes: Uint8Array): void;
-  /** Sends the input no faster than the command reads it, then closes it. Stops early if the command exits. */
+  /** Sends all input with backpressure, then closes the command's standard input. Stops early if the command exits. */
   writeAll(input: AsyncIterable<Uint8Array>): Promise<void>;
   /** Closes the command's standard input. */
   end(): void;
@@ -37,7 +37,7 @@ export interface ExecStream {
    * then.
    */
   onOutput(receive: (stream: "stdout" | "stderr", bytes: Uint8Array) => void): void;
-  /** Holds back the output while its reader is slow. */
+  /** Pauses or resumes the output, for backpressure. */
   setOutputPaused(isPaused: boolean): void;
   /** Resolves when a one-off container has started. Never resolves for other streams. */
   readonly started: Promise<void>;
@@ -49,7 +49,10 @@ export interface ExecStream {
 /** Large writes are split into frames of this size. */
 const CHUNK_BYTES = 64 * 1024;
 
-/** The limit for input that the coordinator has not passed on yet. It is well below the coordinator's own limit. */
+/**
+ * The maximum amount of sent input that the coordinator has not acknowledged yet. It is well below the coordinator's
+ * own limit.
+ */
 const INPUT_WINDOW_BYTES = 2 * 1024 * 1024;
 
 /** Returns the query parameters of the exec and run endpoints. */

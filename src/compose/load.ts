@@ -154,7 +154,10 @@ function readContextName(reader: Reader, merged: MapNode): string | undefined {
   return reader.text(node, "x-davit.context");
 }
 
-/** An empty name is a problem, because it would turn the protection off when a variable is not set. */
+/**
+ * Reports an empty `x-davit.context`. It may come from an unset variable, and ignoring it would allow a deployment to
+ * the wrong cluster.
+ */
 function reportEmptyContext(reader: Reader, { at }: ComposeNode): undefined {
   return reader.problem(at, "x-davit.context", "is empty: write the name of a context, or remove the key");
 }

@@ -16,7 +16,7 @@ export const volumeBackupSchema = z
     lastAt: optional(timestamp),
     snapshot: optional(text),
     bytes: optional(integer),
-    /** The parts of the settings that had no effect in the last backup. Absent if there are none. */
+    /** Warnings about backup settings that had no effect in the last backup. Absent if there are none. */
     warnings: optional(z.array(text)),
     /** The reasons why backups cannot work with the current settings. Absent if none is known. */
     obstacles: optional(z.array(text)),
@@ -107,12 +107,10 @@ export const restoreVolume = endpoint("POST /v1/volumes/{ref}/restore", {
       node: optional(shortText),
       from: optional(backupSourceSchema),
       deletePrevious: optional(
-        z
-          .boolean()
-          .openapi({
-            description:
-              "if the node has no space for both the backup and the volume's data, delete that data for good; no container may be using it",
-          }),
+        z.boolean().openapi({
+          description:
+            "if the node has no space for both the backup and the volume's data, delete that data for good; no container may be using it",
+        }),
       ),
     })
     .openapi("RestoreVolumeRequest"),

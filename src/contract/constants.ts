@@ -51,8 +51,8 @@ export type TaskState = (typeof TASK_STATES)[number];
 /** The states of a rollout. In "watching", all new tasks are healthy and are still being monitored for failures. */
 export const ROLLOUT_STATES = [
   /**
-   * New tasks run beside all of the old ones, until the promotion: the canaries, or all new tasks of a blue-green
-   * rollout.
+   * New tasks run beside all the old tasks until the rollout is promoted. The new tasks are the canaries, or the full
+   * new set in a blue-green rollout.
    */
   "trial",
   /** Blue-green: the new tasks receive the traffic, and the old ones are kept for a rollback. */

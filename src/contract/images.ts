@@ -29,7 +29,7 @@ const imageSchema = z
      */
     isComplete: z.boolean(),
     pushedAt: timestamp,
-    /** Names of the services that use the image in one of their stored versions. */
+    /** Names of the services whose current or earlier versions use the image. */
     services: z.array(text),
   })
   .openapi("Image");
@@ -78,7 +78,7 @@ const imageCheckSchema = z
     service: text,
     image: text,
     state: z.enum(["current", "outdated", "unknown"]),
-    /** The digest that the service's version runs. */
+    /** The digest of the image that the service's current version runs. */
     digest: optional(text),
     /** The digest that the registry has for the tag now. */
     latestDigest: optional(text),

@@ -36,7 +36,10 @@ const nodeSchema = z
      * disconnected.
      */
     engineTrouble: optional(text),
-    /** The node's active conditions. Absent if there are none, and while the node is disconnected. */
+    /**
+     * The node's current health problems, such as low disk space. Absent if there are none, and while the node is
+     * disconnected.
+     */
     conditions: optional(
       z.array(z.object({ name: z.enum(NODE_CONDITIONS), reason: text, since: optional(timestamp) })),
     ),
@@ -51,8 +54,8 @@ const nodeSchema = z
      */
     refusal: optional(text),
     /**
-     * True if the node is late in applying its routes (its network configuration), by more than the time that a
-     * graceful task stop waits for them.
+     * True if the node's routes (its network configuration) have been outdated for longer than a stopping task waits
+     * for nodes to update them.
      */
     routesStale: z.boolean(),
     unseenSince: optional(timestamp),

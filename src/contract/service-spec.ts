@@ -300,11 +300,11 @@ const backupSpecSchema = z.strictObject({
   service: optional(text),
   before: optional(texts),
   after: optional(texts),
-  /** Name of the secret with the repository's password. Default: davit's own password. */
+  /** Name of the secret that holds the repository's password. Default: a password that davit manages. */
   password: optional(text),
   /** Environment variables for restic, such as S3 keys. Each maps to the name of a secret. */
   secretEnv: optional(textMap),
-  /** Name of the secret with the private key for an SFTP server. */
+  /** Name of the secret that holds the private key for an SFTP server. */
   sshKey: optional(text),
 });
 export type BackupSpec = Infer<typeof backupSpecSchema>;
@@ -335,14 +335,17 @@ const volumeSpecSchema = z.strictObject({
       promoteMs: optional(durationMs),
     }),
   ),
-  /** Set if the volume replaces a folder of the machine that the stack was deployed from. */
+  /**
+   * Set if the Compose file mounts a local folder of the user's machine, and this volume takes that folder's place in
+   * the cluster.
+   */
   folder: optional(
     z.strictObject({
       /** The folder's path as seen from the project's directory: `./data`, `../shared`, `~/data`. */
       path: text,
       /**
-       * The initial content of a new volume, in the same form as `FolderMount.parts`. If absent, the volume starts
-       * empty.
+       * The initial content of a new volume, as the config IDs of its chunks (like `FolderMount.parts`). If absent, the
+       * volume starts empty.
        */
       parts: optional(texts),
       /** True if the Compose file declares the volume with the folder as its `device`. */
@@ -364,12 +367,12 @@ const networkSpecSchema = z.strictObject({
 });
 export type NetworkSpec = Infer<typeof networkSpecSchema>;
 
-/** A stack as the Compose loader produces it and the API accepts it. */
+/** The Git commit that a deployment comes from. */
 export const versionSourceSchema = z
   .strictObject({
     commit: z.string().regex(/^(?:[0-9a-f]{40}|[0-9a-f]{64})$/),
     author: z.string().max(200),
-    /** True if files that Git tracks differed from the commit. */
+    /** True if the working tree had uncommitted changes to tracked files. */
     hasLocalChanges: z.boolean(),
   })
   .openapi("VersionSource");

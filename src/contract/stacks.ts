@@ -19,7 +19,7 @@ const stackSchema = z
     /** The number of services that a user has stopped. */
     stopped: optional(integer),
     state: z.enum(["healthy", "converging", "waiting"]),
-    /** Set for a preview: when it is removed, with its own volumes. */
+    /** Set for a preview (a temporary stack): the time at which the stack and its own volumes are removed. */
     expiresAt: optional(timestamp),
   })
   .openapi("Stack");
@@ -49,7 +49,7 @@ const deploySchema = z
     warnings: z.array(text),
     /** The stack's index, for If-Match. Absent if the stack does not exist. A dry run returns the current index. */
     index: optional(integer),
-    /** Set for a preview: when it is removed, with its own volumes. */
+    /** Set for a preview (a temporary stack): the time at which the stack and its own volumes are removed. */
     expiresAt: optional(timestamp),
   })
   .openapi("Deploy");

@@ -45,7 +45,10 @@ export const taskSchema = z
     node: optional(text),
     /** Set if the task's node is not responding: when it was last seen. `state` may then be stale. */
     unseenSince: optional(timestamp),
-    /** Set if the task's node is silent while failover is suspended. `state` may then be stale, and `healthy` is absent. */
+    /**
+     * Set if the task's node is not responding while failover is suspended. `state` may then be stale, and `healthy` is
+     * absent.
+     */
     nodeSilent: optional(z.literal(true)),
     address: optional(text),
     hostPorts: z.array(hostPortSchema),

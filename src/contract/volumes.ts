@@ -32,13 +32,22 @@ const volumeSchema = z
     removedNodes: optional(z.array(text)),
     /** Names of the nodes that have stale (unused) data of the volume. Absent if there are none. */
     oldOn: optional(z.array(text)),
-    /** When a task last had the stale data on each node. While copies conflict, the current node is listed too. */
+    /**
+     * For each node with stale data, when a task last used that data. If several nodes have conflicting data, the
+     * volume's current node is listed too.
+     */
     lastUsed: optional(z.array(z.object({ node: text, at: z.iso.datetime() }))),
-    /** Set while davit does not know which copy is the newest. No new task gets the volume, and running tasks continue. */
+    /**
+     * Set while the volume is blocked because davit cannot tell which node has the newest data. No new task may use the
+     * volume, but running tasks continue.
+     */
     hold: optional(z.object({ reason: text, hint: text })),
     /** Set if the node in `nodes` no longer has the data, because it was deleted outside davit. */
     isMissing: optional(z.literal(true)),
-    /** Why no node can keep the second copy that `x-davit.copies` asks for. Absent if one can. */
+    /**
+     * Why no node can hold the volume replica (a second copy of the data) that `x-davit.copies` requests. Absent if a
+     * node can.
+     */
     noCopyReason: optional(text),
     /**
      * Set if this volume holds the previous data of another volume, which an import or a restore replaced. Gives that
@@ -81,7 +90,10 @@ const volumeSchema = z
         replacedFiles: z.int(),
         /** Set if `deletePrevious` was given, and the previous data had to be deleted. */
         isPreviousDataDeleted: optional(z.literal(true)),
-        /** The archive's top-level folder, if it holds all files. It becomes a folder in the volume. */
+        /**
+         * Set if all files in the archive are inside one top-level folder: its name. That folder is kept in the volume,
+         * not stripped.
+         */
         leadingFolder: optional(text),
       }),
     ),

@@ -212,7 +212,10 @@ export class Coordinator {
     return this.#votes.rejectionReasonOf(id);
   }
 
-  /** Set while the coordinator changes nothing, because too few nodes accept it. */
+  /**
+   * Returns why the coordinator is paused, or undefined if it is not. It pauses all changes while too few nodes accept
+   * it.
+   */
   coordinatorPauseOf(id: NodeId): CoordinatorPause | undefined {
     return this.#votes.coordinatorPauseOf(id);
   }

@@ -1,5 +1,6 @@
-// Warns when `davit up` runs beside a coordinator that is installed as a service. The two have separate clusters, and
-// commands prefer the user's own socket, so the new one would hide the installed one. Pure.
+// Warns when `davit up` runs on a machine that already has a coordinator installed as a system service. Each
+// coordinator has its own cluster. The CLI prefers the user's own socket, so commands would reach the new coordinator
+// instead of the installed one. Pure.
 
 import { resolve } from "node:path";
 import { INSTALLED_DATA_DIR } from "../ssh/paths.ts";

@@ -288,13 +288,13 @@ function assemble(input: AssembleInput) {
   const certificates = createCertificateController({ context, hasher, options, coordinator, secretKey });
   const recovery = createRecovery({ ...hostOperations, context, key: recoveryKey.text, coordinator, backup });
   const auditStorage = { store, epoch: epoch.epoch };
-  const refusals = new AuditLogController(context, auditStorage);
+  const auditLog = new AuditLogController(context, auditStorage);
   const usage = new UsageController(context, {
     fetchCounters: (node) => hostOperations.calls.usage(node),
     file: createHistoryFile(options.dataDir),
   });
   const runner = new ControllerRunner(
-    [...controllers, refusals, usage, certificates, ...hostOperations.controllers, recovery.controller],
+    [...controllers, auditLog, usage, certificates, ...hostOperations.controllers, recovery.controller],
     adapters.log,
   );
   const backend = createBackend({
@@ -304,7 +304,7 @@ function assemble(input: AssembleInput) {
     queue,
     coordinator,
     usage,
-    auditLog: refusals,
+    auditLog,
     backup,
     recovery: recovery.view,
     controllers: () => runner.statuses(),

@@ -109,7 +109,7 @@ function rawOptionsOf(values: ReturnType<typeof parse>): UpOptions["rawOptions"]
   return Object.fromEntries(entries);
 }
 
-/** Flags of `docker compose up` that `davit deploy` has. */
+/** Flags of `docker compose up`. They belong to `davit deploy`, so the error for them suggests that command. */
 const COMPOSE_UP_FLAGS = new Set("-d --detach -f --file -p --build --wait --no-deps --remove-orphans".split(" "));
 
 function parse(argv: readonly string[]) {

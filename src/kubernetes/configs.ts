@@ -100,7 +100,7 @@ export function configMaps(context: StackContext): readonly Manifest[] {
 }
 
 function configMapOf(
-  { noteAdderFor: noteOn }: StackContext,
+  { noteAdderFor: noteAdder }: StackContext,
   name: string,
   files: readonly Pick<FolderFile, "key" | "data">[],
 ): Manifest {
@@ -109,7 +109,7 @@ function configMapOf(
     return { key, bytes, data };
   });
   const size = decodedFiles.reduce((sum, { bytes }) => sum + bytes.length, 0);
-  const note = noteOn(`configs.${files.length === 1 ? (files[0]?.key ?? name) : name}`);
+  const note = noteAdder(`configs.${files.length === 1 ? (files[0]?.key ?? name) : name}`);
   if (size > MAX_MAP_BYTES)
     note("size", `${size} bytes are too large for a ConfigMap (1 MiB)`, "put it into the image or a volume");
   else if (size > MAX_ANNOTATION_BYTES)

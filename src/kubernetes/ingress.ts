@@ -7,8 +7,8 @@ import { dnsLabel, isSubdomain } from "./names.ts";
 import { type Exposure, onlyPort } from "./services.ts";
 
 /** Returns the routes to a service: first those from the export options, then those from its spec. */
-export function routesTo({ spec, composeName: short, options }: ServiceContext): readonly IngressRoute[] {
-  const optionRoutes = options.ingress.filter(({ service }) => service === short || service === spec.name);
+export function routesTo({ spec, composeName: serviceName, options }: ServiceContext): readonly IngressRoute[] {
+  const optionRoutes = options.ingress.filter(({ service }) => service === serviceName || service === spec.name);
   const specRoutes = (spec.ingress ?? []).map(({ host, path, port }) => ({ host, path, port, service: spec.name }));
   const isOverridden = (route: IngressRoute): boolean => optionRoutes.some((other) => keyOf(other) === keyOf(route));
   return [...optionRoutes, ...specRoutes.filter((route) => !isOverridden(route))];
@@ -49,12 +49,14 @@ export function checkRoutes({ ingress }: ExportOptions, services: readonly Servi
   const hosts = new Set<string>();
   const specRoutes = services.flatMap(exportedRoutes);
   for (const { host, path = "/", service } of [...ingress, ...specRoutes.filter((route) => !ingress.includes(route))]) {
-    const target = services.find(({ composeName: short, spec }) => short === service || spec.name === service);
+    const target = services.find(
+      ({ composeName: serviceName, spec }) => serviceName === service || spec.name === service,
+    );
     if (target === undefined)
       throw routeError(
         host,
         `there is no service '${service}'`,
-        `name one of ${services.map(({ composeName: short }) => short).join(", ")}`,
+        `name one of ${services.map(({ composeName: serviceName }) => serviceName).join(", ")}`,
       );
     if (target.spec.template.container.networkMode === "none")
       throw routeError(host, `service '${service}' has no network`, "remove network_mode: none");
@@ -94,7 +96,7 @@ export function ingressOf(
   return [{ apiVersion: "networking.k8s.io/v1", kind: "Ingress", metadata, spec }];
 }
 
-/** A service without a network gets no routes. */
+/** Returns the routes to export for a service. A service without a network gets none. */
 function exportedRoutes(context: ServiceContext): readonly IngressRoute[] {
   return context.spec.template.container.networkMode === "none" ? [] : routesTo(context);
 }

@@ -65,7 +65,10 @@ export class NameAllocator {
     return name;
   }
 
-  /** Allocates names for several strings. Those that are already valid keep their names, regardless of the order. */
+  /**
+   * Allocates names for several strings. Strings that are already valid names are allocated first, so they stay
+   * unchanged.
+   */
   allocateAll(texts: readonly string[]): ReadonlyMap<string, string> {
     const sorted = [...new Set(texts)].sort();
     const isValid = (text: string): boolean => dnsLabel(text, this.#maxLength) === text;
@@ -74,7 +77,7 @@ export class NameAllocator {
   }
 }
 
-/** Removes the stack prefix, which gives the name of a service or volume in the Compose file. */
+/** Removes the stack prefix from a service or volume name. The result is the name used in the Compose file. */
 export function shortName(name: string, stack: string): string {
   return name.startsWith(`${stack}_`) && name.length > stack.length + 1 ? name.slice(stack.length + 1) : name;
 }

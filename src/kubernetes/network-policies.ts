@@ -71,14 +71,11 @@ function podSelectorFor({ stack }: StackContext, services: readonly ServiceConte
  * Returns the ports that must be reachable from outside the service's networks: published ports, host ports and Ingress
  * targets.
  */
-function openPorts(
-  { spec, options, composeName: short }: ServiceContext,
-  exposure: Exposure | undefined,
-): readonly Value[] {
+function openPorts({ spec, options, composeName }: ServiceContext, exposure: Exposure | undefined): readonly Value[] {
   if (exposure === undefined || spec.template.networks.length === 0) return [];
   const hostPorts = spec.template.ports.filter(({ mode }) => mode === "host");
   const externalPorts = options.publish === "cluster-ip" ? [] : exposure.publishedPorts;
-  const routes = options.ingress.filter(({ service }) => service === short || service === spec.name);
+  const routes = options.ingress.filter(({ service }) => service === composeName || service === spec.name);
   const tcpPorts = exposure.containerPorts.filter(({ protocol }) => protocol === "tcp");
   const routedPorts = routes.map(({ port }) => ({ target: port ?? tcpPorts[0]?.port ?? 0, protocol: "tcp" as const }));
   const portsByKey = new Map(
@@ -115,9 +112,9 @@ function internalPolicies(
   });
 }
 
-function noteNetworks({ stack, options, services, noteAdderFor: noteOn }: StackContext): void {
+function noteNetworks({ stack, options, services, noteAdderFor }: StackContext): void {
   for (const network of stack.networks) {
-    const note = noteOn(`networks.${shortName(network.name, stack.name)}`);
+    const note = noteAdderFor(`networks.${shortName(network.name, stack.name)}`);
     if (Object.keys(network.labels).length > 0)
       note(
         "labels",
@@ -145,7 +142,7 @@ function noteNetworks({ stack, options, services, noteAdderFor: noteOn }: StackC
     networkSets.slice(index + 1).some((other) => networks.isDisjointFrom(other)),
   );
   if (expectsIsolation)
-    noteOn("")(
+    noteAdderFor("")(
       "networks",
       "services without a common network can connect to each other",
       "export with --network-policies",

@@ -1,5 +1,5 @@
-// Converts placement constraints and platforms to node selector requirements. A constraint without a matching
-// Kubernetes label or operator gets a note. Pure.
+// Converts placement constraints and platforms to node selector requirements. If Kubernetes has no matching label or
+// operator for a constraint, the export gets a warning note. Pure.
 
 import type { Constraint } from "../core/model/service-spec.ts";
 import type { Fields, AddNote } from "./manifest.ts";

@@ -7,8 +7,8 @@ import { escapeDollars, type Value } from "./manifest.ts";
 const PLACEHOLDER = /\{\{\s*\.([A-Za-z.]+)\s*\}\}/g;
 const MARKED_PLACEHOLDER = /\(\{\{\s*\.([A-Za-z.]+)\s*\}\}/g;
 /**
- * For each supported placeholder: the helper variable that embeds it in longer strings, and the pod field that holds
- * its value.
+ * Maps each supported placeholder to a helper environment variable and the pod field that holds its value. The helper
+ * variable is needed when the placeholder is part of a longer string.
  */
 const POD_FIELDS: ReadonlyMap<string, readonly [variable: string, fieldPath: string]> = new Map([
   ["Node.Hostname", ["DAVIT_NODE_HOSTNAME", "spec.nodeName"]],
@@ -52,7 +52,7 @@ export function expandVariable(text: string, serviceName: string): ExpandedVaria
   const withServiceName = text.replaceAll(PLACEHOLDER, (placeholder, name: string) =>
     name === "Service.Name" ? serviceName : placeholder,
   );
-  // Put "(" before each placeholder first, so that escapeDollars also doubles a dollar sign that directly precedes it.
+  // Each placeholder becomes "$(NAME)". Add its "(" before escaping, so that a "$" just before it is escaped too.
   const value = escapeDollars(
     withServiceName.replaceAll(PLACEHOLDER, (placeholder, name: string) =>
       POD_FIELDS.has(name) ? `(${placeholder}` : placeholder,

@@ -67,8 +67,8 @@ export function placementOf(context: ServiceContext, colocationGroups: readonly 
 }
 
 /**
- * Returns the affinities of the service, including `x-davit.with`. Kubernetes cannot pair replicas by number, so
- * `x-davit.with` becomes a required affinity.
+ * Returns the service's affinities, including `x-davit.with`, which pairs its replicas with those of another service.
+ * Kubernetes cannot pair replicas, so that setting becomes a required affinity.
  */
 function affinitiesOf({ spec, note }: ServiceContext): readonly Affinity[] {
   const { affinity = [], with: colocatedService } = spec.template.placement;

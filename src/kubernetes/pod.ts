@@ -73,7 +73,7 @@ export function podTemplateOf(context: ServiceContext, input: PodInput): Fields 
   };
 }
 
-function containerOf(context: ServiceContext, { env, mounts, containerPorts: inside }: PodInput): Value {
+function containerOf(context: ServiceContext, { env, mounts, containerPorts }: PodInput): Value {
   const { container } = context.spec.template;
   return {
     name: context.name,
@@ -83,7 +83,7 @@ function containerOf(context: ServiceContext, { env, mounts, containerPorts: ins
     args: commandLineOf(context, "command", container.command),
     workingDir: container.workingDir,
     env: nonEmpty(env),
-    ports: nonEmpty(portsOf(context, inside)),
+    ports: nonEmpty(portsOf(context, containerPorts)),
     resources: resourcesOf(context),
     ...probesOf(context),
     lifecycle: lifecycleOf(context),
@@ -94,7 +94,10 @@ function containerOf(context: ServiceContext, { env, mounts, containerPorts: ins
   };
 }
 
-/** Kubernetes treats an empty list as unset and uses the value from the image. */
+/**
+ * Converts an entrypoint or command. An empty list gets a warning note, because Kubernetes treats it as unset and uses
+ * the image's value.
+ */
 function commandLineOf({ note }: ServiceContext, key: string, args: readonly string[] | undefined): Value {
   if (args?.length === 0)
     note(key, `an empty ${key} is not possible: Kubernetes uses that of the image`, "write the full command");

@@ -54,7 +54,7 @@ const HANDLERS = {
   grpc: ({ port, service }) => ({ grpc: service === "" ? { port } : { port, service } }),
 } satisfies { readonly [Kind in ProbeKind]: (probe: ProbeOf<Kind>) => Fields | undefined };
 
-/** A spec from a newer davit version can have a probe kind that is not in the table. */
+/** Returns undefined if there is no handler. This includes unknown probe kinds in a spec from a newer davit version. */
 function handlerOf(probe: Probe): Fields | undefined {
   return (HANDLERS[probe.kind] as ((probe: Probe) => Fields | undefined) | undefined)?.(probe);
 }

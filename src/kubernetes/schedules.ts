@@ -59,7 +59,9 @@ export function scheduleOf({ spec, note }: ServiceContext): Fields | undefined {
 
 const WEEKDAYS = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
 
-/** Kubernetes knows Sunday only as 0, so it refuses `7` and ranges that end on Sunday. Those become lists of days. */
+/**
+ * Rewrites `7` and ranges that end on Sunday as lists of days, because Kubernetes accepts only 0 as Sunday's number.
+ */
 function normalizeWeekdays(field: string): string {
   const parts = field.split(",").flatMap((part) => {
     const match = /^(?:(\d|[a-z]{3})-)?(7|sun)(?:\/(\d+))?$/i.exec(part);
@@ -72,7 +74,7 @@ function normalizeWeekdays(field: string): string {
   return [...new Set(parts)].join(",");
 }
 
-/** Kubernetes accepts only names from the IANA database, in their exact case. Returns undefined if there is none. */
+/** Returns the time zone's exact name in the IANA database, as Kubernetes requires, or undefined if it has none. */
 function ianaTimeZone(timezone: string): string | undefined {
   const name = new Intl.DateTimeFormat("en-US", { timeZone: timezone }).resolvedOptions().timeZone;
   const offset = /^([+-])(\d\d):(\d\d)$/.exec(name);

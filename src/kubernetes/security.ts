@@ -37,7 +37,10 @@ export function containerSecurity(context: ServiceContext): Value {
   });
 }
 
-/** A new volume belongs to root. So if `hasClaims` is set, fsGroup gives the group of a non-root user access to it. */
+/**
+ * Builds the pod's security context. A new volume belongs to root, so if the pod has claims, fsGroup is set to give a
+ * non-root user access.
+ */
 export function podSecurity(context: ServiceContext, hasClaims: boolean): Value {
   const { groups = [] } = context.spec.template.container;
   const nonNumericGroups = groups.filter((group) => parseId(group) === undefined);

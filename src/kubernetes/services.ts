@@ -121,25 +121,25 @@ export function servicesOf(
   exposure: Exposure,
   isStateful: boolean,
 ): readonly Manifest[] {
-  const { spec, options, name, composeName: short } = context;
+  const { spec, options, name, composeName } = context;
   if (spec.template.container.networkMode === "none") return [];
-  const { containerPorts: inside, publishedPorts: published } = exposure;
+  const { containerPorts, publishedPorts } = exposure;
   const isJob = spec.mode.kind.endsWith("-job");
-  if (short !== name)
+  if (composeName !== name)
     context.note(
       "name",
-      `it is called ${name}, because '${short}' is not a valid name of a Service`,
+      `it is called ${name}, because '${composeName}' is not a valid name of a Service`,
       `use the name ${name} in other services`,
     );
   const isNodePort = options.publish === "node-port";
   const isInCluster = options.publish === "cluster-ip";
-  const externalPorts = isInCluster ? [] : published;
+  const externalPorts = isInCluster ? [] : publishedPorts;
   const fitsOneService =
     externalPorts.length > 0 &&
     !isStateful &&
-    externalPorts.length === inside.length &&
+    externalPorts.length === containerPorts.length &&
     externalPorts.every(({ port, target }) => isNodePort || port === target);
-  const internalSpec = internalSpecOf(context, inside, isStateful, isInCluster ? published : []);
+  const internalSpec = internalSpecOf(context, containerPorts, isStateful, isInCluster ? publishedPorts : []);
   const externalSpec = {
     type: isNodePort ? "NodePort" : "LoadBalancer",
     selector: context.selector,
@@ -147,7 +147,7 @@ export function servicesOf(
   };
   const manifests: Manifest[] = [];
   if (fitsOneService) manifests.push(serviceManifest(context, name, externalSpec));
-  else if (!isJob || inside.length > 0) manifests.push(serviceManifest(context, name, internalSpec));
+  else if (!isJob || containerPorts.length > 0) manifests.push(serviceManifest(context, name, internalSpec));
   if (!fitsOneService && externalPorts.length > 0)
     manifests.push(serviceManifest(context, stack.serviceNames.allocate(`${name}-published`), externalSpec));
   if (manifests.length > 0)

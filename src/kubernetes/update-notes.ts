@@ -12,7 +12,10 @@ const DEFAULT_MONITOR_MS = 5_000;
 const DEFAULT_RESTART_DELAY_MS = 1_000;
 const UNDO_HINT = "check it with kubectl rollout status, and return with kubectl rollout undo";
 
-/** `isPinned` means that the only pod writes data that a second pod must not use at the same time. */
+/**
+ * Adds the notes for one service. `isPinned` is true if its pod writes to a node-local volume that two pods must not
+ * use at once.
+ */
 export function noteUpdate(context: ServiceContext, isPinned: boolean): void {
   const { spec, note } = context;
   const isJob = spec.mode.kind.endsWith("-job");

@@ -32,7 +32,10 @@ export type NfsShare = {
 };
 
 /** Returns a plan for each mounted volume, by full volume name. */
-export function planVolumes(stack: StackSpec, noteOn: (subject: string) => AddNote): ReadonlyMap<string, VolumePlan> {
+export function planVolumes(
+  stack: StackSpec,
+  noteAdderFor: (subject: string) => AddNote,
+): ReadonlyMap<string, VolumePlan> {
   const usersByVolume = new Map<string, ServiceSpec[]>();
   for (const service of stack.services)
     for (const mount of service.template.container.mounts)
@@ -42,7 +45,7 @@ export function planVolumes(stack: StackSpec, noteOn: (subject: string) => AddNo
       }
   for (const volume of stack.volumes)
     if (!usersByVolume.has(volume.name))
-      noteOn(`volumes.${shortName(volume.name, stack.name)}`)(
+      noteAdderFor(`volumes.${shortName(volume.name, stack.name)}`)(
         "use",
         "no service mounts it, so no claim is made",
         "remove it from the file",
@@ -53,7 +56,10 @@ export function planVolumes(stack: StackSpec, noteOn: (subject: string) => AddNo
     [...usersByVolume].map(([fullName, users]) => {
       const composeName = shortName(fullName, stack.name);
       const volume = declaredVolumes.get(fullName) ?? { ...UNDECLARED, name: fullName };
-      return [fullName, planOf(volume, names.get(composeName) ?? composeName, users, noteOn(`volumes.${composeName}`))];
+      return [
+        fullName,
+        planOf(volume, names.get(composeName) ?? composeName, users, noteAdderFor(`volumes.${composeName}`)),
+      ];
     }),
   );
 }
@@ -153,7 +159,8 @@ function claimPlan(volume: VolumeSpec, name: string, users: readonly ServiceSpec
 }
 
 /**
- * Returns the services that must run on one node to share a pinned volume. This is impossible if one of them is global.
+ * Returns the services that must run on one node to share a pinned volume. Returns none if one of them is global,
+ * because it runs on every node.
  */
 function colocatedServicesOf(volume: VolumeSpec, users: readonly ServiceSpec[]): readonly string[] {
   const podCount = totalPodCount(users);

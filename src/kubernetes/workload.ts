@@ -91,8 +91,8 @@ export function usesHostPorts({ ports, container }: ServiceSpec["template"]): bo
 }
 
 /**
- * Returns minReadySeconds, which replaces the delay between batches. Without a health check, it also covers `settleMs`,
- * the minimum time that a task must run to be ready.
+ * Returns minReadySeconds, which stands in for the delay between update batches. Without a health check, it is at least
+ * `settleMs`, the time that a task must run before it counts as ready.
  */
 function minReadyOf({ template, update }: ServiceSpec): number | undefined {
   const hasCheck = template.health.probe.kind !== "image" && template.health.probe.kind !== "none";

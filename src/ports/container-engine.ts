@@ -159,9 +159,9 @@ export type ExecRequest = {
 
 /** A command running in a container. The output callback is passed to `exec`. */
 export interface ExecSession {
-  /** `onWritten` is called when the command can take more input. */
+  /** Writes to the command's standard input. `onWritten` is called when the command can take more input. */
   write(bytes: Uint8Array, onWritten?: () => void): void;
-  /** Holds back the output while its reader is slow. */
+  /** Pauses or resumes the output, for backpressure. */
   setOutputPaused?(isPaused: boolean): void;
   /** Closes the command's standard input. */
   end(): void;
@@ -172,7 +172,7 @@ export interface ExecSession {
   close(): void;
 }
 
-/** A size of 0 leaves the terminal as it is. */
+/** If `cols` or `rows` is 0, the terminal is not resized. */
 export type AttachRequest = { readonly tty: boolean; readonly cols: number; readonly rows: number };
 
 export interface AttachedContainers {
@@ -215,7 +215,10 @@ export interface ContainerEngine {
    */
   stopContainer(id: string, graceMs?: number): Promise<void>;
   killContainer(id: string): Promise<void>;
-  /** Force-removes the container, and those volumes for its image's VOLUME paths that are empty. Succeeds if it does not exist. */
+  /**
+   * Force-removes the container. Also removes the volumes that were created for the image's VOLUME paths, if they are
+   * empty. Succeeds if the container does not exist.
+   */
   removeContainer(id: string): Promise<void>;
   inspectNetwork(name: string): Promise<EngineNetwork | undefined>;
   /** Creates a bridge network. The bridge gets the subnet's first address. `options` are driver options. */

@@ -45,7 +45,7 @@ export interface NetworkController {
   readonly name: string;
   /** A problem that remains after everything possible was applied. It is reported, but blocks nothing. */
   readonly error?: string | undefined;
-  /** Set if `error` is so serious that the controller does not work at all, although `apply` resolved. */
+  /** Set if the problem is so serious that the controller does not work at all, even though `apply` resolved. */
   readonly failure?: string | undefined;
   /** Set if the controller only serves external clients. The node's tasks start without waiting for it. */
   readonly isExternalOnly?: true;
@@ -54,7 +54,10 @@ export interface NetworkController {
    * overlap, and change nothing if the node already matches.
    */
   apply(view: NetworkView): Promise<void>;
-  /** Calls the listener when another program may have undone `apply`. Returns a function that ends the watch. */
+  /**
+   * Calls the listener when another program may have changed the applied configuration. Returns a function that stops
+   * watching.
+   */
   watch?(onOutsideChange: () => void): () => void;
   /** Removes everything that the controller installed. Called when the node leaves the cluster. */
   remove(): Promise<void>;

@@ -98,7 +98,10 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     return { hostKey: connection.hostKey, jump };
   }
 
-  /** Runs the forced command of the cluster's key on the last of these jump hosts. */
+  /**
+   * Logs in to the last of these jump hosts, which triggers the forced command in its authorized_keys file. That
+   * command removes the cluster's key from the host.
+   */
   async runOnJumpHost(jump: Node["jump"]): Promise<ExecResult> {
     const [first, ...rest] = jump.map((hop) => this.#hopTo(hop, hop.hostKey));
     invariant(first !== undefined, "there is no jump host");
@@ -248,7 +251,10 @@ function withJumpHostNamed(error: unknown, jump: readonly SshTarget[]): unknown 
   return new DavitError(code, text, { kind, hint, cause: error });
 }
 
-/** Adds the remedy to the message of a login error that a retry cannot fix. A node's status has no separate hint. */
+/**
+ * Appends the remedy to the message of a login error that a retry cannot fix. The remedy must be part of the message,
+ * because a node's status has no field for a hint.
+ */
 function withRemedy(error: unknown, name: string): unknown {
   if (!(error instanceof DavitError)) return error;
   const { code, kind, message } = error;

@@ -16,7 +16,10 @@ export const UNIT_FILE = `/etc/systemd/system/${UNIT}`;
  * A systemd drop-in for every login session. A unit name that ends with a dash applies to all units with that prefix.
  */
 export const SESSIONS_FILE = "/etc/systemd/system/session-.scope.d/davit.conf";
-/** The name of the systemd drop-ins that give davit priority over containers. Later names override it. */
+/**
+ * The file name of the systemd drop-ins that give davit priority over containers. Drop-ins whose names sort later
+ * override them.
+ */
 export const PRIORITY_FILE = "10-davit-priority.conf";
 export const CONTROL_SOCKET = "/run/davit/control.sock";
 export const BULK_SOCKET = "/run/davit/agent.sock";

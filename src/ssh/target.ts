@@ -39,7 +39,7 @@ export function formatAddress(target: SshAddress): string {
   return `${host}${target.port === 22 ? "" : `:${target.port}`}`;
 }
 
-/** Returns whether a host name or address means the machine that uses it. */
+/** Returns whether a host name or address is a loopback one, such as localhost or 127.0.0.1. */
 export function isLoopback(host: string): boolean {
   return /^(localhost|127(\.\d+){3}|::1)$/i.test(host);
 }

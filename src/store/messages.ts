@@ -7,8 +7,8 @@ import type { Epoch, EpochChain } from "../core/model/lease.ts";
 import type { Commit } from "../ports/store.ts";
 
 /**
- * A call to the worker. `keepIn` is the folder that receives the replaced files. An epoch identifies one start of the
- * coordinator.
+ * A call to the worker. In `replaceData`, `keepIn` is the folder where the old files are kept. An epoch identifies one
+ * start of the coordinator.
  */
 export type StoreCall =
   | { readonly call: "open"; readonly dataDir: string; readonly allowLostChanges: boolean }

@@ -7,7 +7,8 @@ import { DavitError } from "../core/model/errors.ts";
  * pipe, as in `davit ps | head`. Avoids Bun.write, which writes some data twice when a pipe is full.
  */
 export function writeStdout(data: string | Uint8Array): Promise<void> {
-  // The callback gets each error too. Without a listener, the event would be an uncaught exception.
+  // The write callback below handles errors. The stream also emits them as events, which would crash the process
+  // without a listener.
   if (process.stdout.listenerCount("error") === 0) process.stdout.on("error", () => undefined);
   return new Promise((resolve, reject) => {
     process.stdout.write(data, (error?: NodeJS.ErrnoException | null) => {

@@ -38,7 +38,7 @@ async function connected(): Promise<Connected> {
   const session = await side.connect(world).opening;
   session.sendAssignments();
   await world.clock.advance(5_000);
-  expect(world.core.ready?.size).toBe(1);
+  expect(world.core.readyTaskIds?.size).toBe(1);
   return { world, side, session };
 }
 
@@ -67,10 +67,10 @@ describe("host shutdown", () => {
     await advanceInSteps(world, 20_000);
     expect(waitedMs()).toBeUndefined();
     expect(world.core.state).toContain("before the host shuts down: 2");
-    expect(world.core.ready?.size).toBe(1);
+    expect(world.core.readyTaskIds?.size).toBe(1);
     session.sendMovingCount(0);
     await advanceInSteps(world, 500);
-    expect(world.core.ready?.size).toBe(0);
+    expect(world.core.readyTaskIds?.size).toBe(0);
     expect(waitedMs()).toBeUndefined();
     await advanceInSteps(world, PEER_REROUTE_MS);
     expect(waitedMs()).toBeDefined();

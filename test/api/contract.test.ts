@@ -116,7 +116,7 @@ describe("API responses", () => {
     expect(progressSchema.parse(view)).toEqual(view);
   });
 
-  test("a response with a single record has the record's index as its ETag", async () => {
+  test("the ETag of an API response for one object is that object's version number", async () => {
     const serving = await serve();
     await populateCluster(serving);
     const etagOf = async (path: string): Promise<string | null> =>

@@ -169,7 +169,7 @@ test.each([
   ["has a port", [PORT], "", "ended"],
   ["was stopped from outside", [], STOPPED, "ended"],
   ["has no port and ended by itself", [], "", undefined],
-])("when a completed task %s, the cause of its service's problem is reported as $3", (_, ports, reason, cause) => {
+])("the API reports the right cause for a service's problem when a completed task %s", (_, ports, reason, cause) => {
   const model = deployed({ ports, restart: UNTIL_DONE });
   model.run(12_000);
   changeStatus(model, { state: "complete", exitCode: 0, exhausted: true, reason });

@@ -38,7 +38,7 @@ test.each([["deploy -f good.yaml"], ["service update shop_web --image web:v1"], 
 test.each([
   ["during its update", 0],
   ["after the rollback", 60_000],
-])("deploying the bad file again %s fails with 6", async (_when, delayMs) => {
+])("deploying a failing Compose file again %s exits with code 6", async (_when, delayMs) => {
   const { backend, cli } = await startBadUpdate();
   backend.run(delayMs);
   const done = cli.run("deploy", "-f", "bad.yaml");

@@ -29,9 +29,14 @@ test.each([
   expect(commandFor("age", { "a.age": text, [LINUX_KEYS]: "" }).line).toBe("age --decrypt ~/a.age");
 });
 
-test.each([LINUX_KEYS, MACOS_KEYS])("age gets the keys in ~/%s", (keys) => {
-  expect(commandFor("age", { "a.age": WITH_KEY, [keys]: "" }).line).toBe(`age --decrypt --identity ~/${keys} ~/a.age`);
-});
+test.each([LINUX_KEYS, MACOS_KEYS])(
+  "davit passes the key file ~/%s to the program age when it decrypts a secret",
+  (keys) => {
+    expect(commandFor("age", { "a.age": WITH_KEY, [keys]: "" }).line).toBe(
+      `age --decrypt --identity ~/${keys} ~/a.age`,
+    );
+  },
+);
 
 test("age gets SOPS_AGE_KEY on its standard input", () => {
   expect(commandFor("age", { "a.age": WITH_KEY }, { SOPS_AGE_KEY: "AGE-SECRET-KEY-1" })).toEqual({

@@ -72,7 +72,7 @@ test("another deployment keeps a preview's time, also for new services, unless i
   expect(names()).toEqual(["media"]);
 });
 
-test("--expires never keeps a preview, and it cannot become a preview again", async () => {
+test("`--expires never` turns a preview into an ordinary stack, which cannot become a preview again", async () => {
   const { cli, deploy, pass, names } = await project();
   await deploy("pr1", "--expires", "1h");
   expect(await deploy("pr1", "--expires", "never")).toBe(0);

@@ -1,7 +1,7 @@
 // Tests the commands that choose which data a volume's services use, and what davit says about second copies.
 
 import { expect, test } from "vitest";
-import { transferStage } from "../../src/core/commands/volumes/volume-transfers.ts";
+import { nextTransferAction } from "../../src/core/commands/volumes/volume-transfers.ts";
 import { clusterOf } from "../../src/core/facts/nodes.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId, type VolumeId } from "../../src/core/model/ids.ts";
@@ -29,7 +29,7 @@ async function serveShop(): Promise<Serving & { readonly id: VolumeId }> {
     nodeIds: [N1],
     createdOnNodeIds: [N1],
     staleNodeIds: [N2],
-    staleUsedAtMs: staleUsedAtMs,
+    staleUsedAtMs,
   });
   return { ...serving, id };
 }
@@ -72,7 +72,7 @@ test("a move that fits only without the target's old copy is refused, and --dele
   expect(cli.stderr).toContain("davit deletes it to make space");
   expect(await client("GET /v1/volume-deletions")).toMatchObject([{ nodes: [{ node: "n2" }] }]);
   const stages = (): readonly string[] =>
-    [...state.volumeTransfer.values()].map((transfer) => transferStage(backend.world(), transfer).kind);
+    [...state.volumeTransfer.values()].map((transfer) => nextTransferAction(backend.world(), transfer).kind);
   expect(stages()).toEqual(["wait"]);
   state.volumeDeletion.clear();
   expect(stages()).toEqual(["copy"]);

@@ -161,7 +161,7 @@ export class AgentCore implements SessionShared {
       newNonce: () => this.newNonce(),
       randomFraction: () => random.fraction(),
       hasLease: () => this.lease.isHeld,
-      readyTaskIds: () => this.ready,
+      readyTaskIds: () => this.readyTaskIds,
       endpoints: () => endpointsOf(this.routes.sections),
       onChange: () => this.#network.wake(),
     });
@@ -241,8 +241,8 @@ export class AgentCore implements SessionShared {
     this.#ports.activity?.stop();
   }
 
-  /** The IDs of this node's ready tasks. Undefined until this process has checked them once. */
-  get ready(): ReadonlySet<string> | undefined {
+  /** The IDs of this node's ready tasks. Undefined until this process has checked the tasks' readiness once. */
+  get readyTaskIds(): ReadonlySet<string> | undefined {
     return this.#readyTasks.ids;
   }
 
@@ -251,8 +251,8 @@ export class AgentCore implements SessionShared {
   }
 
   /**
-   * Prepares for a host shutdown. Resolves when the movable tasks have moved or timed out, and peers have stopped
-   * routing requests to the remaining ones.
+   * Prepares for a host shutdown. Resolves when the movable tasks have moved (or the wait has timed out), and peers
+   * have stopped routing requests to the remaining tasks.
    */
   async prepareShutdown(): Promise<void> {
     this.#hostShutdown ??= new HostShutdown({
@@ -276,7 +276,10 @@ export class AgentCore implements SessionShared {
     this.#hostShutdown?.setMovingTasks(tasks);
   }
 
-  /** Asks the coordinator for the images of stored service versions. Undefined if none is connected, or it is too old. */
+  /**
+   * Asks the coordinator which images its saved service versions use, so that they are not deleted. Resolves with
+   * undefined if the coordinator is disconnected or too old to support the request.
+   */
   fetchKeptImages(): Promise<readonly string[] | undefined> {
     return new Promise((resolve) => {
       this.#resolveKeptImages = resolve;
@@ -337,7 +340,7 @@ export class AgentCore implements SessionShared {
     return this.#ports.signer.sign(welcomeClaims(this.nodeId, challenge, nowMs));
   }
 
-  /** Returns the node's facts, with the current network error. */
+  /** Returns the facts that the node reports about its host, including the current network error. */
   async nodeFacts(): Promise<Welcome["node"]> {
     const hostFacts = await this.#ports.nodeFacts();
     const facts = { ...hostFacts, ...(this.#conditions?.addTo(this.#outage.facts) ?? this.#outage.facts) };

@@ -35,12 +35,21 @@ export type AgentPorts = {
   readonly liveContainers: () => ReadonlySet<string>;
   readonly portOwners: PortOwners;
   readonly containerNetwork: ContainerNetwork;
-  /** Fetches an image that is stored in the cluster into Docker. If absent, Docker pulls it like any other image. */
+  /**
+   * Loads an image that the cluster distributes itself into Docker. If this function is absent, Docker pulls such
+   * images from a registry.
+   */
   readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
-  /** Checks and records the history of a task's volumes before its container starts. If absent, nothing is checked. */
+  /**
+   * Called before a task's container starts: checks that the task may use its volumes, and records that use. If absent,
+   * nothing is checked.
+   */
   readonly admitTask?: ((volumes: readonly VolumeAssignment[]) => Promise<void>) | undefined;
   readonly nodeFacts: () => Promise<Welcome["node"]>;
-  /** Reads the free disk space and memory. If absent, the agent reports no condition except `engine`. */
+  /**
+   * Reads the free disk space and memory. If absent, the only node condition (health problem) that the agent reports is
+   * a Docker outage.
+   */
   readonly readResources?: () => HostResources;
   /** The components that apply the network configuration on this node. The WireGuard mesh comes first. */
   readonly networkControllers: readonly NetworkController[];

@@ -116,8 +116,8 @@ async function serve(paths: AgentPaths): Promise<number> {
   configureLog((process.env["DAVIT_LOG"] ?? "info") as LogLevel);
   const config = readNodeConfig(paths.configDir);
   mkdirSync(paths.runtimeDir, { recursive: true, mode: 0o750 });
-  // systemd does not change the mode of an existing directory. It must be private, because the configs in it are
-  // readable by the containers' user IDs.
+  // systemd does not change the mode of an existing directory. The state directory must be private, because the config
+  // files in it are readable by the containers' user IDs.
   mkdirSync(paths.stateDir, { recursive: true, mode: 0o700 });
   chmodSync(paths.stateDir, 0o700);
   const systemd = createSdNotify(process.env["NOTIFY_SOCKET"]);
@@ -241,7 +241,10 @@ function priorityControl({ clock, log }: AgentCore): { readonly lowerPriority: P
   return { lowerPriority: (processGroup) => lowerPriority({ clock, log, run: runOnHost }, processGroup) };
 }
 
-/** Docker's default directory stands in while Docker has not named its own. */
+/**
+ * Reads the host's free disk space and memory. Uses Docker's default data directory until Docker has reported the
+ * actual one.
+ */
 function readResources({ engineRoot = "/var/lib/docker" }: NodeFactsReader, { stateDir }: AgentPaths): HostResources {
   return readHostResources([engineRoot, stateDir]);
 }

@@ -2,7 +2,7 @@
 
 import { DavitError, DiskFullError, reasonOf } from "../../src/core/model/errors.ts";
 
-/** Matches a write that failed for lack of space. SQLite rolls the transaction back, so nothing of it was written. */
+/** Matches a write that failed for lack of space. SQLite rolls the whole transaction back in that case. */
 const DISK_FULL = /SQLITE_FULL|disk is full|ENOSPC/i;
 const KNOWN_ERRORS: readonly (readonly [RegExp, string, string])[] = [
   [

@@ -100,8 +100,8 @@ export class StoreDatabase {
       this.#statement("INSERT INTO epoch (epoch, nonce, at_ms) VALUES (?, ?, ?)").run(next.epoch, next.nonce, atMs);
       markInUse(this.#database, next.epoch);
     })();
-    // Checkpoint, so that the in-use mark reaches the main file. There it reveals a copy made without the write-ahead
-    // log.
+    // Checkpoint, so that the in-use mark reaches the main file. The mark later reveals if that file was copied without
+    // its write-ahead log.
     this.#database.exec("PRAGMA wal_checkpoint(PASSIVE)");
     addEpochToPreMigrationDatabases(this.#path, next, atMs);
   }
@@ -161,8 +161,8 @@ export class StoreDatabase {
       const newest = this.#newestEpoch();
       if (epoch !== newest) throw staleCoordinatorError(epoch, newest);
       const existing = this.#history<AuditEntry>("audit", 0, Number.MAX_SAFE_INTEGER, IS_REFUSED);
-      const { replacedSeqs: gone, entries } = combineRefusals(existing, refusals);
-      for (const seq of gone) this.#statement("DELETE FROM audit WHERE seq = ?").run(seq);
+      const { replacedSeqs, entries } = combineRefusals(existing, refusals);
+      for (const seq of replacedSeqs) this.#statement("DELETE FROM audit WHERE seq = ?").run(seq);
       const revision = this.#revision();
       for (const { atMs, ...draft } of entries) this.#insertAudit(revision, atMs, draft);
       this.#trimAudit(IS_REFUSED, REFUSAL_HISTORY_LIMIT);

@@ -1,5 +1,5 @@
-// Lists the fields whose names in the database differ from their names in the code. Earlier releases must be able to read
-// what this one stores, so the stored names never change. Pure.
+// Lists the fields whose names in the database differ from their names in the code, as `nameInCode: "storedName"`. The
+// stored names never change, because earlier releases must still be able to read the database. Pure.
 
 import type { RecordKind, RecordKinds } from "../../src/core/model/records.ts";
 import {

@@ -56,7 +56,7 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
       const input = { snapshot, node, deletePrevious, worldOf, isConnected };
       if (from === undefined)
         return await runCommand(request, "volume.restore", ref, (id) => restoreVolume({ ...input, ref: id }));
-      const { source, snapshots, volume } = await readSource(deps, request.actor, "volume.restore", {
+      const { source, snapshots, volume } = await resolveSourceSnapshots(deps, request.actor, "volume.restore", {
         ref,
         from,
         node,
@@ -81,12 +81,17 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
       return (await backend.volumeSnapshots(volume, node.id)).map(snapshotView);
     },
     "POST /v1/volumes/{ref}/snapshots/search": async ({ params: { ref }, body, actor }) =>
-      (await readSource(deps, actor, "volume.search_snapshots", { ref, ...body })).snapshots.map(snapshotView),
+      (await resolveSourceSnapshots(deps, actor, "volume.search_snapshots", { ref, ...body })).snapshots.map(
+        snapshotView,
+      ),
   };
 }
 
-/** Lists the backups that a request names. They may be another stack's, so a token for single stacks is refused. */
-async function readSource(
+/**
+ * Resolves the backup source in a request and lists its snapshots. They may belong to any stack, so tokens that are
+ * limited to one stack are refused.
+ */
+async function resolveSourceSnapshots(
   deps: ApiDependencies,
   actor: Actor,
   action: string,
@@ -100,12 +105,16 @@ async function readSource(
   return { source, snapshots, ...(volume && { volume }) };
 }
 
-/** Refuses a mistyped source before a volume is created for it. */
-function checkHasSnapshot({ volume, repository }: BackupSource, snapshots: readonly Snapshot[], wanted: string): void {
-  if (snapshots.some(({ id }) => wanted === "latest" || isSameSnapshot(id, wanted))) return;
+/** Throws `not_found` if the source lacks the requested snapshot, so that a typo does not create a new volume. */
+function checkHasSnapshot(
+  { volume, repository }: BackupSource,
+  snapshots: readonly Snapshot[],
+  requestedId: string,
+): void {
+  if (snapshots.some(({ id }) => requestedId === "latest" || isSameSnapshot(id, requestedId))) return;
   throw new DavitError(
     "not_found",
-    `${repository} has no backup ${wanted === "latest" ? "" : `${wanted} `}of ${volume}`,
+    `${repository} has no backup ${requestedId === "latest" ? "" : `${requestedId} `}of ${volume}`,
     {
       hint: `see them: davit volume snapshots ${volume} --from ${repository}`,
     },
@@ -125,7 +134,7 @@ function snapshotView({ atMs, ...rest }: Snapshot): SnapshotView {
 
 /**
  * Builds the view of a volume's backups. Returns undefined for a volume that has neither backups nor a backup
- * configuration, and for a per-replica volume.
+ * configuration, and for a volume definition from which each service replica gets its own volume.
  */
 export function volumeBackupView(state: State, volume: Volume): VolumeBackupView | undefined {
   const record = state.volumeBackup.get(volume.id);

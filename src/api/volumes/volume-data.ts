@@ -55,7 +55,7 @@ export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
     "POST /v1/volumes/{ref}/move": async ({ params, body, actor, ifMatch }) => {
       const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
       requireStackAccess(deps, actor, "volume.move", stack);
-      const command = await checkedMove(backend, body, (unsuitableNodes) => {
+      const command = await prepareMoveCommand(backend, body, (unsuitableNodes) => {
         const move = moveVolume({ ref: id, node: body.node, unsuitableNodes, worldOf: worldOf(backend) });
         return ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), move);
       });
@@ -66,10 +66,10 @@ export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
 }
 
 /** Returns the move once its nodes have been checked. Unless a node is named, one without space is passed over. */
-async function checkedMove(
+async function prepareMoveCommand(
   backend: Backend,
   { node, deletePrevious = false }: { readonly node?: string; readonly deletePrevious?: boolean },
-  moveAvoiding: (unsuitableNodes: ReadonlyMap<NodeId, string>) => Command<Volume>,
+  createMoveCommand: (unsuitableNodes: ReadonlyMap<NodeId, string>) => Command<Volume>,
 ): Promise<Command<Volume>> {
   if (deletePrevious && node === undefined)
     throw new DavitError("invalid_input", "--delete-previous needs the node that has the old copy", {
@@ -77,7 +77,7 @@ async function checkedMove(
     });
   const fullNodes = new Map<NodeId, string>();
   for (;;) {
-    const command = moveAvoiding(fullNodes);
+    const command = createMoveCommand(fullNodes);
     const [transfer] = backend.dryRun(withTransfersAsResult(command));
     if (transfer === undefined) return command;
     try {
@@ -197,7 +197,10 @@ type Upload = {
 
 type ImportResult = ArchiveContents & { readonly replacedFiles: number; readonly isPreviousDataDeleted?: true };
 
-/** Resolves when all data has arrived on the node. The data replaces the volume's content afterwards. */
+/**
+ * Uploads an archive to the volume's node and starts the import. Resolves once the upload is complete; the volume's
+ * content is replaced later, in the background.
+ */
 async function receiveVolume(
   deps: ApiDependencies,
   upload: Upload,

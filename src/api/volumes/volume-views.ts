@@ -22,7 +22,7 @@ const NODE_DOWN_REASON = "the node is down: it is deleted when the node is back"
 /**
  * Builds the view of a volume. `replicas` and `replica` refer to per-replica volumes (one volume for each replica of a
  * service). `copy` is the standby copy of the data on another node, and `oldOn` lists the nodes with stale data.
- * `replacedIn` is set if this volume holds the data that an import or restore replaced; it names the original volume.
+ * `replaced` is set if this volume preserves data that an import or restore overwrote; it names the original volume.
  */
 export function volumeView(state: State, volume: Volume): VolumeView {
   const { id, name, stack, driver, external, index, replica, originalName } = volume;
@@ -54,6 +54,10 @@ export function volumeView(state: State, volume: Volume): VolumeView {
   };
 }
 
+/**
+ * Returns the fields about the state of the volume's data. `lastUsed` says when each node's stale or conflicting data
+ * was last used, and `hold` explains why tasks may not use the volume yet.
+ */
 function historyFields(
   state: State,
   volume: Volume,

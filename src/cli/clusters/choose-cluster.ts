@@ -1,5 +1,6 @@
-// Decides which cluster a command acts on. Flags rank first, then environment variables, then the Compose file, then
-// `davit context use`. A Compose file that names a context is refused for any other cluster. Pure.
+// Decides which cluster a command acts on. A context is a saved name for a cluster. In order of precedence, the sources
+// are flags, environment variables, the context named in the Compose file, and `davit context use`. If a flag or
+// variable selects a different cluster than the Compose file, the command fails. Pure.
 
 import { DavitError } from "../../core/model/errors.ts";
 import { DEFAULT_CONTEXT, type Environment, type SavedContexts } from "./saved-contexts.ts";
@@ -22,7 +23,10 @@ export type ClusterInput = {
   readonly fileContext: string | undefined;
   /** The context of this folder's Compose file, for a command that does not read it. It outranks only `context use`. */
   readonly folderContext?: string | undefined;
-  /** Called only if a context is needed, so that --host works while the file of contexts is damaged. */
+  /**
+   * Reads the saved contexts. Called only if a context is needed, so that --host works even if the contexts file is
+   * damaged.
+   */
   readonly readSaved: () => SavedContexts;
 };
 
@@ -46,7 +50,7 @@ export function chooseCluster(input: ClusterInput): Cluster {
   }
   if (explicit !== undefined) return explicit.cluster;
   if (input.folderContext !== undefined) return findContext(readSaved(), input.folderContext, "the Compose file");
-  // This variable names a coordinator on this machine.
+  // DAVIT_DATA_DIR selects a coordinator on this machine.
   if (env["DAVIT_DATA_DIR"]) return {};
   const saved = readSaved();
   return saved.current === undefined ? {} : findContext(saved, saved.current, "davit context use");
@@ -70,7 +74,7 @@ function explicitChoice(
   return { origin: nameOrigin, cluster };
 }
 
-/** `origin` says where the name came from. Throws `not_found`. */
+/** Looks up a context by name, or throws `not_found`. `origin` is the source of the name, for the error message. */
 export function findContext({ contexts }: SavedContexts, name: string, origin: string): Cluster {
   if (name === DEFAULT_CONTEXT) return {};
   const context = contexts.find((candidate) => candidate.name === name);
@@ -85,12 +89,15 @@ export function isSameCluster(a: Cluster, b: Cluster): boolean {
   return a.host?.replace(/\/$/, "") === b.host?.replace(/\/$/, "");
 }
 
-/** For example "production (ssh://root@example.com)". */
+/** Formats a cluster for messages, for example "production (ssh://root@example.com)". */
 export function describeCluster({ name, host = "the coordinator on this machine" }: Cluster): string {
   return name === undefined ? host : `${name} (${host})`;
 }
 
-/** True if a plan or a question has to name the cluster, because it may be one of several. */
+/**
+ * True if the cluster is named or remote. The user may then have several clusters, so plans and confirmation prompts
+ * should say which one is meant.
+ */
 export function isOneOfSeveral({ name, host = "" }: Cluster): boolean {
   return name !== undefined || /^(?:ssh|https?):\/\//.test(host);
 }

@@ -1,5 +1,6 @@
-// Holds the cluster of one command. The choice is made at its first use, so that a Compose file that the command has
-// read before can take part, and so that commands without a coordinator need no valid context.
+// Selects the cluster that a command acts on. The selection is lazy, for two reasons: the command may first read a
+// Compose file that names a cluster, and commands that need no coordinator must work without a valid context (a saved
+// cluster name).
 
 import { invariant } from "../../core/model/invariant.ts";
 import { chooseCluster, type Cluster, type ClusterFlags, isSameCluster } from "./choose-cluster.ts";
@@ -17,12 +18,15 @@ export class ClusterSelection {
     this.#env = env;
   }
 
-  /** Throws if flags, variables and the Compose file disagree, or if they name an unknown context. */
+  /**
+   * The selected cluster. Throws if flags, environment variables and the Compose file disagree, or if they name an
+   * unknown context.
+   */
   get current(): Cluster {
     return (this.#chosen ??= this.#choose());
   }
 
-  /** The cluster, if the command has used it yet. */
+  /** The selected cluster, or undefined if the command has not needed one yet. */
   get used(): Cluster | undefined {
     return this.#chosen;
   }

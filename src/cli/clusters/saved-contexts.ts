@@ -1,5 +1,5 @@
 // Reads and writes the user's contexts: the names that `davit context add` has given to clusters. They are stored in
-// contexts.json in the user's configuration folder, which only the user can read, because it may contain tokens.
+// contexts.json in the user's configuration folder. Only the user can read that file, because it may contain tokens.
 
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -37,7 +37,7 @@ export function readContexts(env: Environment): SavedContexts {
   }
 }
 
-/** Replaces the file in one step, so that an interrupted command leaves the previous contexts. */
+/** Replaces the file atomically, so that the previous contexts survive an interrupted command. */
 export function writeContexts(env: Environment, saved: SavedContexts): void {
   const path = contextsPath(env);
   if (path === undefined)

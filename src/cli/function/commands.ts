@@ -154,7 +154,8 @@ const logs = buildCommand<LogFlags, [string], CliContext>({
       functionView.job === undefined
         ? []
         : await client("GET /v1/services/{ref}/tasks", { ref: functionView.job.id, all: true });
-    // Skip a job without runs: its message "no task has run yet" would seem to be about the function itself.
+    // Skip the scheduled job if it has never run: its message "no task has run yet" would seem to be about the function
+    // itself.
     const services = runs.length > 0 || flags.follow ? servicesOf(functionView) : [functionView.service];
     await Promise.all(
       services.map(({ id }) =>

@@ -1,5 +1,6 @@
-// Implements `davit function dev`: runs a function on this machine with the cluster's bundler and runtime, and restarts
-// it when one of its files changes. While the sources have an error, the last good version keeps running.
+// Implements `davit function dev`, which runs a serverless function on this machine with the same bundler and runtime
+// as the cluster. The function restarts when one of its files changes. While the sources have an error, the last good
+// version keeps running.
 
 import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -76,8 +76,9 @@ async function folderDerivedNamePattern(inputs: readonly string[], folder: strin
 const BASE64_DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 /**
- * Applies column shifts to one line of source map mappings. Each segment starts with twice its distance from the
- * previous segment, in base 32 with the lowest digit first (VLQ). Pure.
+ * Applies column shifts to one line of source map mappings. Each segment starts with its column distance from the
+ * previous segment, encoded as a VLQ: the value is doubled (the lowest bit is the sign) and written in base 32, lowest
+ * digit first. Pure.
  */
 export function shiftMappings(segments: string, shifts: readonly Shift[]): string {
   let segmentColumn = 0;

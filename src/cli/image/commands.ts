@@ -1,5 +1,5 @@
-// Defines the `davit image` commands. push, ls and rm manage images that the cluster stores itself, so that no registry
-// is needed. outdated checks the images that come from registries.
+// Defines the `davit image` commands. `push`, `ls` and `rm` manage images that the cluster stores itself, so that no
+// registry is needed. `outdated` checks whether registries have newer images for the services.
 
 import { buildCommand } from "@stricli/core";
 import type { ImageView } from "../../contract/images.ts";

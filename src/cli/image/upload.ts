@@ -22,10 +22,13 @@ const PROGRESS_INTERVAL_MS = { terminal: 200, log: 10_000 } as const;
 
 export type PushedImage = ImageView & { readonly sentBytes: number };
 type Target = { readonly name: string; readonly stack?: string };
-/** An image whose layers are on the coordinator. Its name does not refer to it yet. */
+/** An image whose layers have been uploaded to the coordinator, but which has not been given its name yet. */
 export type UploadedImage = Target & { readonly config: string; readonly sentBytes: number };
 
-/** Makes the names refer to the uploaded images. Call it after all uploads, so that a failed upload moves no name. */
+/**
+ * Assigns the names to the uploaded images. Call it after all uploads, so that if one upload fails, every name still
+ * refers to its previous image.
+ */
 export async function nameImages(
   context: CliContext,
   images: readonly UploadedImage[],

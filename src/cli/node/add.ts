@@ -247,8 +247,8 @@ async function findExistingMember(
   if (!(error instanceof DavitError) || error.details.length !== 1) return undefined;
   const name = error.details[0]?.node;
   const node = name === undefined ? undefined : await client("GET /v1/nodes/{ref}", { ref: name });
-  // If the node is registered with a different address, the user must decide which address is right.
-  // A host that joined as localhost is registered with its own address.
+  // If the node is registered with a different address, the user must decide which address is right. A loopback address
+  // is an exception: such a host is registered with its real address.
   if (node === undefined || !(hasAddress(node, request) || isLoopback(request.host))) return undefined;
   if (node.presence !== "lost") return node;
   throw new DavitError("unavailable", `the host is already node ${node.name}, but that node is lost: ${node.message}`, {

@@ -31,7 +31,7 @@ export async function findBoundVolumes(context: CliContext, { id, name }: NodeVi
   });
 }
 
-/** Names the volumes whose second copy is on a node that is about to be drained or removed. */
+/** Prints the volumes that have their replica (second copy) on a node that is about to be drained or removed. */
 export async function printSecondCopies(context: CliContext, { name }: NodeView): Promise<void> {
   const client = await context.client();
   const volumes = (await client("GET /v1/volumes")).filter(({ copy }) => copy?.node === name);

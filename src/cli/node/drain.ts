@@ -45,7 +45,7 @@ export const nodeDrain = buildCommand<Flags, [string], CliContext>({
       },
       moveVolumes: {
         kind: "boolean",
-        brief: "first move the volumes of services that would stop to other nodes",
+        brief: "first move the node's volumes to other nodes, so that their services can follow",
         default: false,
       },
       yes: { kind: "boolean", brief: "do not ask", default: false },

@@ -157,7 +157,7 @@ async function writeArchive(stream: ExecStream, archive: AsyncIterable<Uint8Arra
   }
 }
 
-/** Docker starts to send `PATH/.` only if the path is a directory. */
+/** Docker rejects a download of `PATH/.` unless the path is a directory, so the first output is the answer. */
 async function isContainerDirectory(open: OpenArchive, path: string): Promise<boolean> {
   const stream = await open("download", `${path.replace(/\/+$/, "")}/.`);
   try {
@@ -176,7 +176,7 @@ function startTar(args: readonly string[]) {
   const child = spawn("tar", args, { env: { ...process.env, COPYFILE_DISABLE: "1" } });
   let errorOutput = "";
   child.stderr.setEncoding("utf8").on("data", (text: string) => (errorOutput = (errorOutput + text).slice(-1_000)));
-  // The exit code reports why a write has failed.
+  // Ignore write errors: tar's exit code reports the failure.
   child.stdin.on("error", () => undefined);
   const exited = once(child, "close").then(
     ([code]) => {

@@ -100,7 +100,7 @@ export const run = buildCommand<RunFlags, string[], CliContext>({
     const { name: service, ...source } = await findRunSource(this, flags, name);
     const client = await this.client();
     const stream = await client.runOneOff(service, { ...query, ...source }, `cannot run a container of ${service}`);
-    // Ctrl-C must end this process while the image is pulled, so the terminal stays as it is until the start.
+    // Switch the terminal to raw mode only after the start, so that Ctrl-C still works while the image is pulled.
     stream.onOutput((streamName, bytes) => this.terminal.write(streamName, bytes));
     await Promise.race([stream.started, stream.exited]);
     await attachUntilExit(this, stream, { ...flags, tty: query.tty });

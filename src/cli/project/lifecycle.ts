@@ -57,7 +57,7 @@ export const start = buildCommand<Flags, string[], CliContext>({
         ref: before.id,
       });
       printResult(this, hasExited ? `starting ${before.name}` : describeStart(before));
-      // A job would report the result of its last run, which this command did not start.
+      // Do not wait for a job: that would report the result of an earlier run.
       return isJobMode(service.mode) ? undefined : service;
     });
   },
@@ -122,7 +122,7 @@ async function inDependencyOrder(context: CliContext, services: readonly Service
   while (remaining.length > 0) {
     const remainingNames = new Set(remaining.map(({ name }) => name));
     const free = remaining.filter(({ name }) => !dependencies.get(name)?.some((other) => remainingNames.has(other)));
-    // Rollbacks of single services can leave a cycle.
+    // The dependencies can form a cycle after single services were rolled back.
     const group = free.length > 0 ? free : remaining;
     groups.push(group);
     remaining = remaining.filter((service) => !group.includes(service));

@@ -58,7 +58,7 @@ export class ProgressPrinter {
 
   #printTask(task: TaskView, service: ProgressView): void {
     const failure = `${task.id}/${task.reason}`;
-    // A new attempt keeps the reason of the failed one until it runs.
+    // A restarting task still reports the reason of its last failure, so do not print that failure again.
     const isRetrying = task.attempt > 1 && task.state === "running" && task.healthy === undefined;
     if (task.desired === "running" && task.healthy !== true && (isRetrying || this.#printedFailures.has(failure)))
       return;
@@ -157,7 +157,9 @@ function formatServiceSummary(service: ProgressView, paint: Paint): string {
   return `${heading}${healthyCount === "" ? "" : `, ${healthyCount}`}${message === "" ? "" : `: ${message}`}`;
 }
 
-/** Returns the service's message without the parts that the count of healthy tasks or a task's own line shows. */
+/**
+ * Returns the service's message without the parts that are already shown in the healthy count or in a task's own line.
+ */
 function withoutRepetitions({ message, tasks, done, healthy, desired }: ProgressView): string {
   if (!done && tasks.some((task) => task.node !== undefined && message === `${task.name}: ${task.reason}`)) return "";
   const counts = ["every task is healthy", `${healthy} of ${desired} tasks are healthy`];

@@ -66,7 +66,9 @@ export function requireTerminal({ terminal }: CliContext, name: string): void {
   );
 }
 
-/** Connects this process's streams to the command's, and takes over its exit code. */
+/**
+ * Connects this process's streams to those of the remote command, and sets this process's exit code to the command's.
+ */
 export async function attachUntilExit(
   context: CliContext,
   stream: ExecStream,
@@ -94,7 +96,7 @@ function attachTerminal(
     cleanups.push(terminal.onResize(() => stream.resize(terminal.size().columns, terminal.size().rows)));
   }
   if (interactive && pipeIn !== undefined) {
-    // A command must not take input that broke off for the whole input.
+    // If reading the input fails, close the connection, so that the command does not treat partial input as complete.
     stream.writeAll(pipeIn()).catch(() => stream.close());
   } else if (interactive) {
     cleanups.push(

@@ -17,7 +17,7 @@ import { deployedDigest, parsePushedDigest } from "./pushed-digests.ts";
 type BuildFlags = { readonly build: boolean; readonly dryRun: boolean };
 
 type BuildResults = {
-  /** The references to use in the services' specifications, by the names in the Compose file. */
+  /** Maps each image name in the Compose file to the reference that the service's specification should use. */
   readonly images: ReadonlyMap<string, string>;
   /**
    * The digests of the images pushed to registries, by normalized name. A digest is undefined if docker printed none.
@@ -25,7 +25,7 @@ type BuildResults = {
   readonly pushedDigests: ReadonlyMap<string, string | undefined>;
 };
 
-/** Stands for the digest of an image that a dry run does not build, so that the plan shows a changed image. */
+/** A placeholder digest for dry runs, which build nothing. It makes the plan show the image as changed. */
 const UNBUILT_DIGEST = `sha256:${"0".repeat(64)}`;
 
 /**
@@ -107,7 +107,10 @@ function isRegistryImage(image: string): boolean {
   return image.includes("/") && !isClusterImage(image);
 }
 
-/** After a restore of the coordinator, a service may run an image that only the nodes have. */
+/**
+ * Returns true if a service already runs a pushed image with this name. After the coordinator is restored from a
+ * backup, only the nodes may have that image.
+ */
 function runsStoredImage(services: readonly { readonly image: string }[], { image }: BuildSpec): boolean {
   return services.some((service) => isReferenceOf(service.image, normalizeImageName(image)));
 }
@@ -151,7 +154,7 @@ function reportExistingImage(
     );
 }
 
-/** Throws for a mistake that would otherwise show only after the builds. */
+/** Validates a build before any image is built, so that mistakes are reported early. */
 function checkBuild(spec: BuildSpec, isStored: boolean): void {
   const { service, image } = spec;
   for (const name of [image, ...spec.tags]) parseImageName(name);
@@ -187,19 +190,22 @@ function describeBuilds(context: CliContext, builds: readonly BuildSpec[]): Buil
   };
 }
 
-/** Replaces the placeholder digest of a dry run in the description of a step. */
+/** Replaces the placeholder digest with "(new build)" in the description of a plan step. */
 export function describeUnbuiltImages(description: string): string {
   return description.replaceAll(/@(sha256:0{64}|0{12})/g, " (new build)");
 }
 
-/** Moves names only after every build and upload has succeeded, so that a failure leaves no mix of old and new images. */
+/**
+ * Builds and uploads all images. Names in the cluster are assigned to the new images only after everything has
+ * succeeded, so that a failure leaves no mix of old and new images.
+ */
 async function buildAndSend(context: CliContext, stack: string, builds: readonly BuildSpec[]): Promise<BuildResults> {
   const { clusterPlatforms, describePushedImage, nodePlatforms, uploadLocalImage } = await import("../image/push.ts");
   const { nameImages } = await import("../image/upload.ts");
   const clusterBuilds = builds.filter(({ image }) => !isRegistryImage(image));
   const platforms = [...(await (clusterBuilds.length > 0 ? clusterPlatforms : nodePlatforms)(context)).keys()];
   const client = await context.client();
-  // An empty upload fails now if the token may not deploy this stack.
+  // Check permissions before building: this empty upload fails if the token may not deploy this stack.
   await listIfSupported(client("POST /v1/image-uploads", { body: { digests: [], stack } }));
   for (const spec of builds) await build(context, spec, platforms);
   const uploads = [];
@@ -222,7 +228,8 @@ async function buildAndSend(context: CliContext, stack: string, builds: readonly
 async function build(context: CliContext, spec: BuildSpec, nodePlatforms: readonly string[]): Promise<void> {
   const { service } = spec;
   const image = localNameOf(spec);
-  // On a laptop with another architecture, an image for docker's default platform would run on no node.
+  // Build for the nodes' platform. This machine may have a different architecture, and its default image would not run
+  // on any node.
   const platform = spec.platform ?? (nodePlatforms.length === 1 ? nodePlatforms[0] : undefined);
   if (platform === undefined && nodePlatforms.length > 1)
     printInfo(
@@ -231,13 +238,17 @@ async function build(context: CliContext, spec: BuildSpec, nodePlatforms: readon
     );
   printInfo(context, `${service}: building ${image}`);
   const argv = renderBuildArguments({ ...spec, image, ...(platform === undefined ? {} : { platform }) });
-  // A builder other than the default one may keep the result in its cache, and docker would send the older image.
+  // A non-default builder may leave the result only in its build cache. Without --load, an older local image would be
+  // uploaded.
   const load = (context.env["BUILDX_BUILDER"] ?? "") === "" ? [] : ["--load"];
   const env = { ...context.env, ...buildEnvironment(spec) };
   await runDocker({ ...context, env }, "build", service, argv.toSpliced(1, 0, ...load), spec.dockerfileInline);
 }
 
-/** Secrets and SSH need BuildKit, which is off by default before Docker 23. A secret's variable may come from .env. */
+/**
+ * Returns the environment variables for a build that uses secrets or SSH. Such builds need BuildKit, which is off by
+ * default before Docker 23. Secret values are passed explicitly, because they may come from .env instead of the shell.
+ */
 function buildEnvironment({ secrets, ssh }: BuildSpec): Readonly<Record<string, string>> {
   if (secrets.length + ssh.length === 0) return {};
   const variables = secrets.flatMap((secret) =>

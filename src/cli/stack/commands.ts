@@ -163,7 +163,8 @@ export async function deployStack(
   // Also wait for the removal of services that are no longer in the file.
   const servicesAfter = await client("GET /v1/services", { stack: stack.name });
   const awaitedAfter = servicesAfter.map((service) => {
-    // An update may already be rolled back here, so only the plan shows whether the file has the earlier version.
+    // Use the plan to decide whether a service was unchanged. Its current version cannot show that, because a failed
+    // update may already have been rolled back.
     const isUnchanged = plan.steps.some(
       ({ kind, subject }) => kind === "unchanged" && subject.kind === "service" && subject.name === service.name,
     );
@@ -327,7 +328,7 @@ const stackRm = buildCommand<StackRmFlags, string[], CliContext>({
   },
 });
 
-/** Asks only on a terminal, so that scripts work. */
+/** Asks the user to confirm a removal. Without a terminal it returns true without asking, so that scripts work. */
 export async function confirmRemoval(context: CliContext, { yes }: StackRmFlags, question: string): Promise<boolean> {
   if (yes || !context.canPrompt || (await askYesNo(context, question))) return true;
   printInfo(context, "nothing was removed");

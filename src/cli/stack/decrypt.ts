@@ -6,7 +6,7 @@ import type { Decrypter } from "../../compose/spec/secrets.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
-/** `stdin` has keys, which must not appear on a command line. */
+/** `stdin` carries private keys, which must not appear on a command line. */
 export type DecryptCommand = { readonly argv: readonly string[]; readonly stdin?: string };
 
 export function decryptCommand(tool: Decrypter, file: string, env: Environment): DecryptCommand {
@@ -14,7 +14,7 @@ export function decryptCommand(tool: Decrypter, file: string, env: Environment):
   return tool === "sops" ? sopsCommand(file, text) : ageCommand(file, text, env);
 }
 
-/** SOPS takes a file's format from its extension, and takes any other file for binary data. */
+/** SOPS infers a file's format from its extension, and treats unknown extensions as binary data. So name the format. */
 function sopsCommand(file: string, text: string): DecryptCommand {
   const format = /\.(ya?ml|json|env|ini)$/.test(file) ? undefined : sopsFormatOf(text);
   const options = format === undefined ? [] : ["--input-type", format, "--output-type", format];
@@ -29,7 +29,7 @@ function sopsFormatOf(text: string): string | undefined {
   return /^\s*\{\s*"data":\s*"[^"]*",\s*"sops":/.test(text) ? undefined : "json";
 }
 
-/** age has no default place for keys, so it gets those that SOPS would use. */
+/** age has no default location for keys, so pass it the keys that SOPS would use. */
 function ageCommand(file: string, text: string, env: Environment): DecryptCommand {
   // age refuses keys for a file that has a passphrase.
   if (hasPassphrase(text)) return { argv: ["age", "--decrypt", file] };

@@ -16,8 +16,8 @@ export async function readGitSource({ env }: CliContext, folder: string): Promis
   };
   try {
     const [commit = "", author = ""] = (await git("log", "-1", "--no-show-signature", "--format=%H%n%an")).split("\n");
-    const changedFile = await git("diff", "--shortstat", "--no-ext-diff", "HEAD", "--", ".");
-    return { commit, author: author.slice(0, MAX_AUTHOR_CHARS), hasLocalChanges: changedFile !== "" };
+    const diffSummary = await git("diff", "--shortstat", "--no-ext-diff", "HEAD", "--", ".");
+    return { commit, author: author.slice(0, MAX_AUTHOR_CHARS), hasLocalChanges: diffSummary !== "" };
   } catch {
     return undefined;
   }

@@ -7,7 +7,10 @@ import type { StackSpec } from "../../core/model/service-spec.ts";
 /** The first protocol version in which tasks wait for the ports listed in `expose`. */
 const EXPOSED_PORTS_PROTOCOL = 4;
 
-/** The first protocol version with previews, and with the Git commit of a version. */
+/**
+ * The first protocol version that supports previews (stacks that expire) and records the Git commit of each service
+ * version.
+ */
 export const PREVIEWS_PROTOCOL = 5;
 
 export async function withoutUnsupportedFields(client: DavitClient, stack: StackSpec): Promise<StackSpec> {

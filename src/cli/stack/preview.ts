@@ -11,7 +11,8 @@ export const EXPIRES_FLAG = {
   kind: "parsed",
   parse: parseLifetime,
   optional: true,
-  brief: "make a new stack a preview, which is removed with its own volumes after this time; never keeps a preview",
+  brief:
+    "make a new stack a preview, which is removed with its own volumes after this time; --expires never cancels the removal",
   placeholder: "TIME",
 } as const;
 

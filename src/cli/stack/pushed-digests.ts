@@ -12,8 +12,8 @@ export function parsePushedDigest(output: string): string | undefined {
 }
 
 /**
- * Returns the digest that `service` uses when `image` is not rebuilt. If the service already uses this tag, it keeps
- * its reference, with or without a digest. Otherwise it gets the digest from another service with this tag.
+ * Returns the digest that `service` should use when `image` is not rebuilt. A service that already uses this tag keeps
+ * its current digest, or none if it has none. Any other service gets the digest of a deployed service with this tag.
  */
 export function deployedDigest(
   deployedServices: readonly DeployedService[],

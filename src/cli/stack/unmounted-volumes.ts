@@ -1,6 +1,6 @@
 // Warns about paths that an image declares with VOLUME and at which the Compose file mounts nothing. Docker Compose
-// hands such a volume to the next container. davit cannot, because the next task may run beside the old one or on
-// another node.
+// reuses such a volume for the next container. davit cannot do that, because the next task may run at the same time as
+// the old one, or on another node.
 
 import { posix } from "node:path";
 import { listIfSupported } from "../../client/client.ts";

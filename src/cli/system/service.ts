@@ -19,7 +19,10 @@ const PACKAGED_UNIT_PATH = `/usr/lib/systemd/system/${UNIT_NAME}`;
  * seconds.
  */
 const READY_TIMEOUT_MS = 15_000;
-/** How long to wait instead if the coordinator's process has not exited, so that the host is only slow or busy. */
+/**
+ * The extended timeout that applies while the coordinator's process is still running, in case the host is just slow or
+ * busy.
+ */
 const SLOW_START_TIMEOUT_MS = 120_000;
 
 export type InstalledService = { readonly dataDir: string; readonly flags: UpFlags };
@@ -60,7 +63,10 @@ export function startService(): void {
   }
 }
 
-/** Makes the service start at boot. It re-enables it, because the symlink for that may point to a previous unit. */
+/**
+ * Makes the service start at boot. Uses `systemctl reenable`, because an existing symlink may point to a previous unit
+ * file.
+ */
 export function enableService(): void {
   systemctl("daemon-reload");
   systemctl("reenable", UNIT_NAME);

@@ -18,8 +18,9 @@ const OPTIONS_VARIABLE = "DAVIT_OPTIONS";
 
 /**
  * Renders the unit for the davit binary at the path `binary`. The unit also works with older davit versions. The
- * coordinator starts before an agent on the same machine, and therefore stops after the agent. So tasks can move to
- * other nodes when the machine shuts down. Restarts have no limit, so it comes back once a full disk has room again.
+ * coordinator starts before an agent on the same machine and therefore stops after it, so that tasks can move to other
+ * nodes when the machine shuts down. Restarts are unlimited, so that the coordinator recovers once a full disk has free
+ * space again.
  */
 export function renderUnit(binary: string): string {
   return `[Unit]

@@ -75,7 +75,7 @@ export type CoordinatorFacts = {
   readonly installedHash: string;
   /** True if a previous version is stored next to the binary. */
   readonly hasPreviousBinary: boolean;
-  /** True if that previous version does not even print its version. */
+  /** True if the previous binary cannot run: it fails even to print its version. */
   readonly isPreviousBinaryBroken: boolean;
   /** The formats that the installed and the previous binary support. */
   readonly installedFormats: Formats;

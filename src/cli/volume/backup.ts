@@ -60,7 +60,7 @@ function parseSecretVariable(text: string): readonly [string, string] {
   return [variable, secret];
 }
 
-/** Returns undefined if the flags name no source. */
+/** Returns the backup source that --from and its related flags describe, or undefined if none of them is set. */
 function sourceOf({
   from,
   fromVolume,
@@ -78,7 +78,9 @@ function sourceOf({
   return Object.keys(source).length === 0 ? undefined : source;
 }
 
-/** Returns an error handler that points to --from, with which a command also works for a removed volume. */
+/**
+ * Returns an error handler for unknown volumes. It adds a hint that --from makes the command work for a removed volume.
+ */
 function suggestFrom(command: string): (error: unknown) => never {
   return (error) => {
     if (!(error instanceof DavitError) || error.code !== "not_found") throw error;

@@ -55,8 +55,9 @@ const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
 });
 
 /**
- * Renders the table of volumes. In the API, `copy` is the volume's replica, and `oldOn` lists the nodes with stale
- * data. `replaced` marks a volume that holds the data from before an import or restore.
+ * Renders the table of volumes. In the API, `copy` is the volume's replica on a second node, and `oldOn` lists the
+ * nodes with stale data (outdated copies). `replaced` marks a volume that holds the data from before an import or
+ * restore.
  */
 function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSizeView[], nowMs: number): string {
   const rows = volumes.map(
@@ -106,6 +107,7 @@ function renderLastUse(lastUsed: VolumeView["lastUsed"], node: string, nowMs: nu
   return at === undefined ? undefined : `used ${formatAge(at, nowMs)} ago`;
 }
 
+/** Returns the warnings for a volume. `hold` is set while davit starts no new tasks with the volume. */
 function renderWarnings({ name, hold, isMissing, nodes, noCopyReason, copy }: VolumeView): readonly string[] {
   const copyState = copy === undefined ? "has no second copy" : `cannot use its second copy on ${copy.node}`;
   return [
@@ -189,22 +191,22 @@ type PruneFlags = Omit<RmFlags, "keepData"> & { readonly all: boolean; readonly 
 type PruneSelection = Readonly<Record<"unused" | "withStaleData" | "kept", readonly VolumeView[]>>;
 
 /**
- * Selects the data to prune. `kept` are the volumes whose stale data (`oldOn`) and replaced data must not be deleted,
- * because their current data is unreachable, gone or in doubt.
+ * Selects the data to prune. `kept` lists the volumes whose current data is unreachable, missing or in doubt. Their
+ * stale copies (`oldOn`) and pre-import data must not be deleted, because that may be the only data left.
  */
 function selectForPrune(volumes: readonly VolumeView[], all: boolean, downNodes: readonly string[]): PruneSelection {
   const candidates = volumes.filter(
     ({ services = [], external, replaced, hold }) =>
       (all || replaced !== undefined) && services.length === 0 && !external && hold === undefined,
   );
-  const isOutOfReach = ({ nodes, removedNodes = [], hold, isMissing }: VolumeView): boolean =>
+  const isCurrentDataAtRisk = ({ nodes, removedNodes = [], hold, isMissing }: VolumeView): boolean =>
     hold !== undefined ||
     isMissing === true ||
     (nodes.length + removedNodes.length > 0 && nodes.every((node) => downNodes.includes(node)));
   const hasOldData = ({ name, oldOn }: VolumeView): boolean =>
     oldOn !== undefined || candidates.some(({ replaced }) => replaced?.volume === name);
   const remaining = volumes.filter((volume) => !candidates.includes(volume));
-  const kept = remaining.filter((volume) => isOutOfReach(volume) && hasOldData(volume));
+  const kept = remaining.filter((volume) => isCurrentDataAtRisk(volume) && hasOldData(volume));
   return {
     unused: candidates.filter(({ replaced }) => !kept.some(({ name }) => name === replaced?.volume)),
     withStaleData: remaining.filter((volume) => volume.oldOn !== undefined && !kept.includes(volume)),
@@ -332,10 +334,10 @@ function warnIfNoKnownData(
   const pending = deletions.find(({ volume }) => volume === name)?.nodes.map(({ node }) => node) ?? [];
   if ([...nodes, ...oldOn, ...pending, copy?.node].includes(target)) return;
   const [previous] = nodes;
-  const wayBack = previous === undefined ? "" : `\n  to go back: davit volume use ${name} --node ${previous}`;
+  const undoHint = previous === undefined ? "" : `\n  to go back: davit volume use ${name} --node ${previous}`;
   printInfo(
     context,
-    `warning: davit knows of no data of ${name} on ${target}: unless you have put some there, the volume is EMPTY${wayBack}`,
+    `warning: davit knows of no data of ${name} on ${target}: unless you have put some there, the volume is EMPTY${undoHint}`,
   );
 }
 
@@ -374,7 +376,7 @@ export async function waitForDeletions(
   for (const line of renderDeletions(remainingDeletions ?? [])) printInfo(context, line);
 }
 
-/** davit volume promote VOLUME: starts the volume's services from its volume replica. */
+/** davit volume promote VOLUME: starts the volume's services from its replica, the second copy on another node. */
 const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliContext>({
   docs: {
     brief: "start the services of a volume from its second copy, because its node is lost",
@@ -409,10 +411,10 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
     const withCopy = (await client("GET /v1/volumes")).filter((other) => other.copy !== undefined && other.id !== id);
     const promoted = await client("POST /v1/volumes/{ref}/promote", { ref: id });
     // volumes that one service mounts are promoted together
-    const companions = (await client("GET /v1/volumes")).filter((other) =>
+    const promotedTogether = (await client("GET /v1/volumes")).filter((other) =>
       withCopy.some((before) => before.id === other.id && before.nodes.join() !== other.nodes.join()),
     );
-    for (const volume of [promoted, ...companions])
+    for (const volume of [promoted, ...promotedTogether])
       printResult(this, `${volume.name} is used on ${volume.nodes.join()} from now on`);
   },
 });

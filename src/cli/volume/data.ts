@@ -194,8 +194,8 @@ async function printOldCopies(context: CliContext, before: readonly VolumeView[]
 
 /**
  * Waits for a volume transfer and prints its progress, then waits for the volume's services. Returns false with
- * --detach or after Ctrl-C, which stops only the waiting. Throws if the transfer is given up, or if the timeout
- * expires; then it continues in the background. `asleep` marks an idle service that is scaled down.
+ * --detach or after Ctrl-C, which stops only the waiting. Throws if the transfer fails permanently. Also throws after a
+ * timeout, but the transfer then continues in the background. `asleep` marks an idle service that is scaled down.
  */
 export async function waitForTransfer(
   context: CliContext,

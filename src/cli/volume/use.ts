@@ -1,4 +1,5 @@
-// Defines `davit volume use`, which brings stale data of a volume back.
+// Defines `davit volume use`, which switches a volume back to earlier data: an old copy on another node, or data that
+// an import or a restore replaced.
 
 import { buildCommand } from "@stricli/core";
 import { type CliContext, printResult } from "../context.ts";

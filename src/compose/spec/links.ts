@@ -1,5 +1,5 @@
 // Reads `links`. A link sets the start order and gives the target an alias that only the linking service can resolve.
-// Also warns about conflicts in `container_name`, which is an alias for all services. Pure.
+// Also warns about conflicts in `container_name`, an alias that every service can resolve. Pure.
 
 import type { ServiceLink } from "../../core/model/service-spec.ts";
 import { get, type MapNode } from "../tree/node.ts";
@@ -34,7 +34,7 @@ export function readLinks(reader: Reader, activeServices: Services, allServices:
 
 /**
  * Returns the dependencies that links add, by service key. `edges` holds the dependencies from `depends_on`. Circular
- * links set no start order, whereas Docker Compose rejects the file.
+ * links add no dependencies and only cause a warning. (Docker Compose rejects them.)
  */
 export function linkDependencies(
   reader: Reader,

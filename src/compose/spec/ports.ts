@@ -1,5 +1,5 @@
-// Reads the `ports` of a service (short and long syntax) into port specs. A range of host ports for one container port
-// means that one free port of the range is used. Two ranges of equal length are mapped pairwise. Pure.
+// Reads the `ports` of a service (short and long syntax) into port specs. If a range of host ports maps to one
+// container port, davit picks one free port from the range. Two ranges of equal length are mapped pairwise. Pure.
 
 import { hostIpProblem } from "../../core/model/published-port.ts";
 import type { PortSpec } from "../../core/model/service-spec.ts";

@@ -22,7 +22,10 @@ export class UnnamedVolumes {
     return [...this.#volumes.values()];
   }
 
-  /** `service` is the key of the service in the Compose file. */
+  /**
+   * Converts one anonymous volume to a mount of a named volume. `service` is the key of the service in the Compose
+   * file.
+   */
   read(
     at: SourceLocation,
     path: string,

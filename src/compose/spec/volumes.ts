@@ -45,8 +45,8 @@ export function readVolumes(context: BackupContext, root: MapNode, stack: string
 }
 
 /**
- * Reads the volume replica settings, such as `{copies: 2, copy_every: 10m, auto_promote: 1h}`, into the spec field
- * `copy`.
+ * Reads the settings for keeping a copy of the volume on a second node, such as `{copies: 2, copy_every: 10m,
+ * auto_promote: 1h}`, into the spec field `copy`.
  */
 function readReplication(reader: Reader, extension: MapNode | undefined, path: string): Pick<VolumeSpec, "copy"> {
   const copies = reader.number(get(extension, "copies"), `${path}.copies`, { min: 1, max: 2, whole: true }) ?? 1;

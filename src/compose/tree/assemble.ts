@@ -241,11 +241,11 @@ export class Assembler {
         this.#report(item.at, `${keyPath}.env_file`, `${name} ${decoded.fault}`);
         continue;
       }
-      const parseCached = parseEnvFile(decoded.text, project.variables.values, values);
-      for (const { line, message } of parseCached.problems) this.#report({ file: name, line, column: 1 }, "", message);
-      for (const { line, message } of parseCached.warnings)
+      const parsed = parseEnvFile(decoded.text, project.variables.values, values);
+      for (const { line, message } of parsed.problems) this.#report({ file: name, line, column: 1 }, "", message);
+      for (const { line, message } of parsed.warnings)
         this.#diagnostics.warnings.push({ at: { file: name, line, column: 1 }, path: "", message });
-      for (const [variable, value] of Object.entries(parseCached.values)) {
+      for (const [variable, value] of Object.entries(parsed.values)) {
         values[variable] = value;
         origins[variable] = name;
       }

@@ -1,5 +1,5 @@
-// Applies default Compose keys to a function, and rejects the keys that a function cannot have. A function is a service
-// with `x-davit.function`, which runs a source file instead of an image. Pure.
+// Applies default Compose keys to a serverless function, and rejects the keys that it cannot have. A function is a
+// service with `x-davit.function`, which runs a source file instead of an image. Pure.
 
 import { FUNCTION_IMAGE, FUNCTION_PORT } from "../../core/model/function.ts";
 import type { Reader } from "../spec/reader.ts";
@@ -44,7 +44,7 @@ export function withFunctionDefaults(reader: Reader, key: string, map: MapNode):
   }
   const mode = nodeAt(map, "deploy.mode");
   if (mode?.kind === "scalar" && mode.text.endsWith("-job")) return COMMON_DEFAULTS.reduce(withDefault, map);
-  // Remove the keys that belong to the separate job for the function's scheduled runs.
+  // Remove the job keys. They apply to a separate job that is created for the function's scheduled runs.
   const serviceExtension = ["schedule", "after", "job"].reduce(withoutEntry, withRoutePorts(extension));
   return [...COMMON_DEFAULTS, ...SERVER_DEFAULTS].reduce(withDefault, withEntry(map, "x-davit", serviceExtension));
 }

@@ -41,7 +41,7 @@ export type VolumeOperations = {
   ) => AsyncGenerator<Uint8Array, VolumeResult<Name>>;
 };
 
-/** An operation failed because of its direct connection to another node. */
+/** The error of an operation whose direct connection to another node has failed. */
 export class DirectConnectionError extends DavitError {}
 
 export function createVolumeOperations(client: Pick<AgentClient, "frames">): VolumeOperations {

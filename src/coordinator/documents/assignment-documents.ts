@@ -99,7 +99,10 @@ export function configOf(state: State, taskIds: Iterable<string>, config: string
   return undefined;
 }
 
-/** Returns the images that stored service versions name. A rollback may need any of them. */
+/**
+ * Returns the images that the stored service versions refer to. Nodes keep them, because a rollback may need any of
+ * them.
+ */
 export function keptImages({ serviceVersion }: State): readonly string[] {
   const images = [...serviceVersion.values()].map(({ spec: { template }, imageDigest }) =>
     imageDigest === undefined ? template.container.image : `${template.container.image}@${imageDigest}`,

@@ -53,7 +53,10 @@ export class AssignmentSender {
     this.#sentHashes = new Map(Object.entries(storedHashes));
   }
 
-  /** An agent with this version has all changes up to the last `sendChanges`. Undefined before the first call. */
+  /**
+   * The version that the agent must reach to have all changes up to the last `sendChanges` call. Undefined before the
+   * first call.
+   */
   get target(): DocumentVersion | undefined {
     return this.#targetVersion;
   }
@@ -83,7 +86,7 @@ export class AssignmentSender {
       bytes,
       isLast,
     } = nextAssignmentsPart(missing, base === undefined ? this.#input.statusOf : undefined);
-    // Only the last part advances the version, because the version states which changes the agent has in full.
+    // Only the last part advances the version, because a version implies that the agent has the complete change.
     const sentVersion = isLast ? target : (base ?? target);
     if (!isLast && this.#isAgentAhead()) return this.resync();
     const baseFields = base === undefined ? { known: knownStatuses } : { base };
@@ -96,9 +99,9 @@ export class AssignmentSender {
   }
 
   /**
-   * Records the version that the agent has stored, and continues sending. All parts of a change share one version, so
-   * this may confirm only an earlier part. `sendChanges` therefore also checks whether the stream's buffer is full. If
-   * it is, sending resumes with the next confirmation.
+   * Records the version that the agent has stored, and continues sending. All parts of a change share one version, so a
+   * confirmation may refer to an earlier part while later ones are still buffered. `sendChanges` therefore waits for
+   * the next confirmation if the stream's buffer is full.
    */
   confirm(received: DocumentVersion): void {
     this.#receivedVersion = received;

@@ -8,7 +8,10 @@ import { compareDocumentVersions, type DocumentVersion } from "../../core/model/
 import { encodeSection } from "../../core/protocol/codec.ts";
 import { type AppliedFrame, ROUTES_PART_BYTES, type RoutesFrame, type Welcome } from "../../core/protocol/frames.ts";
 
-/** Maximum number of unapplied updates to track. Only the oldest matters, so the list can be short. */
+/**
+ * Maximum number of unapplied updates to track. The list can be short, because only the age of the oldest update is
+ * reported.
+ */
 const MAX_UNAPPLIED_UPDATES = 100;
 
 export type RoutesSnapshot = {

@@ -1,6 +1,6 @@
-// Records the digest that a service's containers run, if its version has none: the version is from an earlier release,
-// or the registry was down when it was deployed. No task is replaced. If the containers run different images, or no
-// registry knows the image, the version stays without a digest.
+// Records the image digest that a service's containers run, if the service's version has no digest yet. That happens if
+// an earlier release created the version, or if the registry was down at the deployment. No task is replaced. If the
+// containers run different images, or no registry has the image, the version stays without a digest.
 
 import { adoptImageDigest, followsTag } from "../../core/commands/image-digests.ts";
 import { currentVersion } from "../../core/commands/versions.ts";
@@ -10,7 +10,7 @@ import type { ServiceVersion } from "../../core/model/records.ts";
 import type { AgentCalls } from "../agent-client/agent-calls.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
-/** Nothing waits for an adoption, so the controller polls instead of running after each status report. */
+/** Recording a digest is not urgent, so the controller polls instead of running after each status report. */
 const CHECK_INTERVAL_MS = 15_000;
 /** The time until the same containers are examined again. A registry that was down may be back. */
 const RETRY_INTERVAL_MS = 600_000;
@@ -19,7 +19,10 @@ type ImageCalls = Pick<AgentCalls, "inspectImage" | "resolveImage">;
 
 export class DigestAdoptionController extends Controller {
   readonly #calls: ImageCalls;
-  /** The last attempt for each service. `subject` lists its containers and the versions of their agents. */
+  /**
+   * The last attempt for each service. `subject` lists the containers and agent versions at that time, so that a change
+   * causes a retry.
+   */
   readonly #attempts = new Map<string, { readonly subject: string; readonly atMs: number }>();
 
   constructor(context: ControllerContext, calls: ImageCalls) {

@@ -1,4 +1,4 @@
-// Deletes stored images that no service needs, then deletes their layers from the coordinator's disk.
+// Removes the images stored on the coordinator that no service needs, then deletes their layers from its disk.
 
 import { collectImages } from "../../core/commands/images.ts";
 import { blobsOf } from "../../core/model/image.ts";

@@ -1,4 +1,5 @@
-// Wraps the agent requests for stored images. They use the SSH connection for bulk data.
+// Sends requests to agents about stored images (images that were pushed to the coordinator instead of a registry). The
+// requests use the SSH connection that is reserved for bulk data.
 
 import type { StoredImage } from "../../core/model/image.ts";
 import type { Node } from "../../core/model/records.ts";

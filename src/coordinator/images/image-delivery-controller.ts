@@ -1,5 +1,6 @@
-// Sends stored images to the nodes whose tasks are waiting for them, and sends each node the list of images to keep.
-// All work is derived from the state, so a restart or a lost connection only repeats a step.
+// Sends images that are stored on the coordinator to the nodes whose tasks are waiting for them, and sends each node
+// the list of images to keep. All work is derived from the cluster state, so after a restart or a lost connection a
+// step is simply repeated.
 
 import { keptReferences } from "../../core/commands/images.ts";
 import { reasonOf } from "../../core/model/errors.ts";
@@ -16,8 +17,8 @@ import type { ImageClient } from "./image-client.ts";
 /** Time between runs while no image is needed. This limits the delay before a reconnected node is noticed. */
 const IDLE_INTERVAL_MS = 60_000;
 /**
- * Time between offers of an image while its task is preparing. The offer is repeated because the agent may have
- * restarted.
+ * While a task waits for its image, the coordinator offers the image to the node at this interval. The offer is
+ * repeated because the agent may have restarted.
  */
 const OFFER_INTERVAL_MS = 2_000;
 
@@ -31,12 +32,12 @@ export class ImageDeliveryController extends Controller {
   /** The list of images to keep that each node last applied, keyed by node ID. */
   readonly #appliedKeepLists = new Map<string, string>();
   /** False while the cluster uses no stored image. Then only image changes wake the controller. */
-  #isInUse = true;
+  #usesStoredImages = true;
 
   constructor(context: ControllerContext, input: ImageDeliveryInput) {
     super(context, {
       name: "image-delivery",
-      wakeOn: ({ kind }) => kind === "image" || this.#isInUse,
+      wakeOn: ({ kind }) => kind === "image" || this.#usesStoredImages,
       retryMs: OFFER_INTERVAL_MS,
     });
     this.#input = input;
@@ -47,7 +48,7 @@ export class ImageDeliveryController extends Controller {
     const references = [...keptReferences(world.state)].sort();
     const keepList = references.join(" ");
     const required = requiredImages(world);
-    this.#isInUse = references.length > 0;
+    this.#usesStoredImages = references.length > 0;
     for (const node of world.state.node.values()) {
       const protocol = world.state.nodeStatus.get(node.id)?.protocol ?? 1;
       if (world.presence.get(node.id) !== "ready" || protocol < FIRST_PROTOCOL_WITH_STORED_IMAGES) continue;

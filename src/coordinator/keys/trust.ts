@@ -31,8 +31,8 @@ export type TrustInput = {
 
 export type Trust = SessionTrust & {
   /**
-   * Creates a token for reading a node's stored state before the node accepts this coordinator. It contains the agent's
-   * challenge.
+   * Creates a token that allows reading a node's stored state even if the node has not accepted this coordinator. The
+   * token contains the agent's challenge.
    */
   readonly storedStateToken: (
     node: Node,
@@ -43,7 +43,7 @@ export type Trust = SessionTrust & {
   readonly agentToken: (node: Node, scope: string) => Promise<string>;
 };
 
-/** Creates signers from the state's keys. They are read at each use, so that a new key is used without a restart. */
+/** Creates signers that read the keys from the state at each use, so that a new key takes effect without a restart. */
 export function signersOf(
   state: () => State,
   signerOf: (keys: () => readonly IssuerKey[]) => Signer,

@@ -1,6 +1,6 @@
-// Finds the new address of a lost node. WireGuard follows a peer that sends from another address, so the other nodes
-// know it. The controller asks them, checks that the node's SSH server answers there, and suggests the command. It does
-// not change the address itself, because the new one may be temporary.
+// Finds the new address of a lost node. WireGuard records the address that each peer last sent from, so the other nodes
+// have it. The controller asks them, checks that the node's SSH server answers there, and suggests the command that
+// updates the node. It does not change the address itself, because the new one may be temporary.
 
 import { isIPv4 } from "node:net";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -38,7 +38,7 @@ export class AddressChangeController extends Controller {
     const nodes = [...state.node.values()];
     const lostNodes = nodes.filter(({ id }) => presence.get(id) === "lost" || presence.get(id) === "silent");
     const readyNodes = nodes.filter(({ id }) => presence.get(id) === "ready");
-    // Each run asks another node, in case one of them cannot see the lost node.
+    // Each run asks a different node, because not every node may receive the lost node's packets.
     const peer = lostNodes.length === 0 ? undefined : readyNodes[this.#runs++ % readyNodes.length];
     const endpoints = peer === undefined ? new Map<string, string>() : await this.#readEndpoints(peer);
     const newHosts = new Map<NodeId, string>();
@@ -52,7 +52,10 @@ export class AddressChangeController extends Controller {
     return CHECK_INTERVAL_MS;
   }
 
-  /** Returns the address that each WireGuard key last sent from. Empty if the node cannot tell, as without encryption. */
+  /**
+   * Returns the address that each WireGuard key last sent from. Empty if the query fails, for example in a cluster
+   * without WireGuard.
+   */
   async #readEndpoints(peer: Node): Promise<ReadonlyMap<string, string>> {
     const result = await this.#hosts
       .shell(peer)

@@ -1,6 +1,7 @@
-// Provides the agent binary that nodes run: this executable if the architecture matches, otherwise the binary next to
-// it. It is compressed on first use and cached in the data directory. Joins share one memory mapping of that file,
-// which is released soon after the last join.
+// Provides the agent binary that nodes run. This is the coordinator's own executable if the node has the same
+// architecture, and otherwise a binary from the same directory. The binary is compressed on first use and cached in the
+// data directory. Hosts that join at the same time share one memory mapping of the cached file, which is released soon
+// after the last join.
 
 import { createHash } from "node:crypto";
 import { createWriteStream, existsSync } from "node:fs";

@@ -135,7 +135,7 @@ async function checkVersion(shell: HostCommands, sha256: string): Promise<void> 
     const { stdout } = await shell.exec(["sha256sum", AGENT_BINARY]);
     if (stdout.startsWith(sha256)) return;
   } catch (error) {
-    // This agent is too old to run commands. It must therefore be the previous version, which a rollback requested.
+    // An agent that is too old to run commands must be the previous version, so the requested rollback worked.
     if (error instanceof DavitError && error.code === "not_supported") return;
     throw error;
   }

@@ -119,8 +119,8 @@ export class HostCleanupController extends Controller {
     this.#loginFailingSinceMs.set(id, sinceMs);
     this.#lastErrors.set(id, result.message);
     if (clock.bootMs() - sinceMs < FINAL_LOGIN_FAILURE_AFTER_MS) return;
-    // The cluster's key no longer works: either an earlier cleanup succeeded but its response was lost, or the owner
-    // cleaned the host.
+    // If the host rejects the cluster's key, it counts as clean: either an earlier cleanup succeeded but its response
+    // was lost, or the owner cleaned the host.
     if (result.kind === "no-access") await this.#saveResult(id, true, "the host no longer belongs to this cluster");
     else await this.#saveResult(id, false, result.message);
   }

@@ -37,7 +37,10 @@ import type { Coordinator } from "../coordinator.ts";
  * is missing.
  */
 const READY_TIMEOUT_MS = 20_000;
-/** Longer than the keep-alives need to close the connection to a host that has stopped. */
+/**
+ * How long to wait before a session that is still open counts as alive. By then, keep-alives would have closed the
+ * connection to a dead host.
+ */
 const DEAD_CONNECTION_MS = 7_000;
 const POLL_INTERVAL_MS = 50;
 const NODE_NAME_PATTERN = /^[a-z0-9][a-z0-9.-]{0,62}$/;
@@ -327,14 +330,14 @@ export class NodeJoiner {
   }
 }
 
-/** Returns the node if the join failed because the host is that node already, at the same address. */
+/** If the join failed because the host at this address is already a node, returns that node. */
 function memberAtAddress(state: State, { host, port }: JoinRequest, error: unknown): Node | undefined {
   const details = error instanceof DavitError ? error.details : [];
   const name = details.find(({ kind }) => kind === "already_node")?.node;
   return [...state.node.values()].find((node) => node.name === name && deepEqual(node.address, { host, port }));
 }
 
-/** Describes the older nodes that have the address of a node that has just joined. */
+/** Returns a hint for each older node whose address is now used by the node that has just joined. */
 export function describeReplacedNodes(state: State, id: NodeId): readonly string[] {
   const joined = state.node.get(id);
   return (joined === undefined ? [] : nodesAtSameAddress(state, joined)).map(

@@ -1,5 +1,5 @@
-// Sets and clears the condition `mesh` of nodes. Agents report which peers they cannot reach, but only the coordinator
-// knows whether those peers are up.
+// Sets and clears the node condition `mesh`, which means that the network between nodes does not work. Agents report
+// which peers they cannot reach, but only the coordinator knows whether those peers are up.
 
 import { findMeshFaults } from "../../core/mesh/mesh-faults.ts";
 import { type ConditionState, observeCondition } from "../../core/model/condition-state.ts";
@@ -11,7 +11,7 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 import { conditionEvents } from "../sessions/report-batcher.ts";
 
 const CHECK_INTERVAL_MS = 2_500;
-/** After a node has come back, its peers get this long to reconnect and to report that. */
+/** A fault counts only after this time, so that peers can reconnect to a node that has just come back. */
 const FAULT_DELAY_MS = 15_000;
 
 export class MeshConditionController extends Controller {

@@ -28,7 +28,10 @@ function unreachableNotes(names: readonly string[]): readonly string[] {
   ];
 }
 
-/** `newerCopy` names the newest of them, if it is newer than the restored state. */
+/**
+ * Summarises one node. `newerCopy` is the name of the node's newest state backup, if that backup is newer than the
+ * restored state.
+ */
 function nodePreviewOf({ node, report, problem }: NodeQueryResult, restoredVersion: StateBackupVersion): NodePreview {
   const newestBackup = report?.stateBackups
     .filter((name) => isNewer(name, restoredVersion))

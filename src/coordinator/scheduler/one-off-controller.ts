@@ -1,5 +1,6 @@
-// Removes the one-off services of `davit run` that the API could not remove when their connection closed: those from
-// before the coordinator started, and those whose run has ended.
+// Removes leftover temporary services of `davit run`. Normally the API removes such a service when the user's
+// connection closes. This controller removes those from before a restart of the coordinator, and those whose command
+// has ended.
 
 import { removeOneOffs } from "../../core/commands/one-off.ts";
 import { runKey } from "../../core/model/job.ts";
@@ -9,7 +10,7 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 const KEEP_ENDED_MS = 600_000;
 
 export class OneOffController extends Controller {
-  /** No connection survives a restart of the coordinator. */
+  /** The temporary services that existed when the coordinator started. Their users' connections are gone. */
   readonly #abandonedIds: ReadonlySet<string>;
 
   constructor(context: ControllerContext) {

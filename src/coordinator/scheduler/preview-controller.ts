@@ -1,10 +1,10 @@
-// Removes previews, the stacks that were deployed with --expires, when their time has come.
+// Removes previews (stacks that were deployed with --expires) when they expire.
 
 import { type CommandContext, withAudit } from "../../core/commands/command.ts";
 import { previewExpiries, removeExpiredPreview } from "../../core/commands/stacks/previews.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
-/** The longest wait between two checks. Timers do not follow a wall clock that is set. */
+/** Maximum time between checks. The system clock may be changed meanwhile, and a running timer would not notice. */
 const MAX_WAIT_MS = 60_000;
 
 export class PreviewController extends Controller {

@@ -22,8 +22,8 @@ export class ScaleToZeroController extends Controller {
   }
 
   /**
-   * Records an agent's traffic report. `active` lists the services with traffic, and `waiting` those for which
-   * connections are queued. If one of the latter is scaled to zero, it is scaled up.
+   * Records an agent's traffic report. `active` lists the services with traffic, and `waiting` lists the services with
+   * queued connections. A waiting service that is scaled to zero is scaled up.
    */
   recordActivity(nodeId: NodeId, { waiting, active }: Pick<ActivityFrame, "waiting" | "active">): void {
     const { queue, clock, log } = this.context;

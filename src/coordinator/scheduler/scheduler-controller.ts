@@ -75,7 +75,7 @@ export class SchedulerController extends Controller {
   }
 
   /**
-   * Plans the services again that depend on cluster-wide data. Call it when nodes have applied a newer network
+   * Plans again for all services that depend on cluster-wide data. Call it when nodes have applied a newer network
    * configuration.
    */
   recheckClusterWide(): void {

@@ -17,11 +17,11 @@ export class UpToDateServices {
   readonly #upToDate = new Map<string, UpToDateService & { readonly sinceMs: number }>();
   /** Services whose plan depended on the rest of the cluster. Any change invalidates them. */
   readonly #clusterWide = new Set<string>();
-  /** The service ID of each task. Task statuses and task deletions do not include it. */
+  /** Maps task IDs to service IDs, because task statuses and task deletions carry no service ID. */
   readonly #serviceIdByTask = new Map<string, string>();
   #presence: ReadonlyMap<NodeId, Presence> = new Map();
   #failoverSuspended = false;
-  #leaving: ReadonlySet<NodeId> = new Set();
+  #shuttingDown: ReadonlySet<NodeId> = new Set();
 
   constructor(state: State) {
     for (const task of state.task.values()) this.#serviceIdByTask.set(task.id, task.serviceId);
@@ -33,12 +33,12 @@ export class UpToDateServices {
    */
   skipPredicate(world: World, nowMs: number): (id: string) => boolean {
     const { failoverSuspended, shuttingDown = new Set() } = world;
-    if (failoverSuspended !== this.#failoverSuspended || shuttingDown.symmetricDifference(this.#leaving).size > 0)
+    if (failoverSuspended !== this.#failoverSuspended || shuttingDown.symmetricDifference(this.#shuttingDown).size > 0)
       this.clear();
     if (world.presence !== this.#presence) this.#invalidateNodes(changedNodes(this.#presence, world.presence));
     this.#presence = world.presence;
     this.#failoverSuspended = failoverSuspended;
-    this.#leaving = shuttingDown;
+    this.#shuttingDown = shuttingDown;
     return (id) => {
       const entry = this.#upToDate.get(id);
       return entry !== undefined && !isDue(entry.wakeAtMs, nowMs);
@@ -120,7 +120,7 @@ export class UpToDateServices {
           // These keys start with the service ID.
           this.#upToDate.delete(id.split("/")[0] ?? "");
           break;
-        // At most the cluster-wide plans read these records, and those plans were invalidated above.
+        // Only cluster-wide plans can depend on these records, and those plans were invalidated above.
         case "volumePin":
         case "volumeReplica":
         case "image":

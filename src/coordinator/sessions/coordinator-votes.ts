@@ -18,9 +18,9 @@ import type { CommitQueue } from "../commit-queue.ts";
 import { nodeEvent } from "./report-batcher.ts";
 
 /**
- * The files that an agent must delete to switch to another coordinator. Deleting the epoch is not enough. The stored
- * assignments ("work.json"), routes and state backups may have higher revisions, and the agent would then discard the
- * new coordinator's data as outdated.
+ * The files that must be deleted on a node so that its agent can switch to another coordinator. "epoch.json" records
+ * the accepted coordinator, but deleting it is not enough. The stored assignments ("work.json"), routes and state
+ * backups may have higher revisions, and the agent would then discard the new coordinator's data as outdated.
  */
 export const COORDINATOR_STATE_FILES = ["epoch.json", "work.json", "routes.json", STATE_BACKUPS_FOLDER] as const;
 
@@ -56,7 +56,7 @@ export class CoordinatorVotes {
     return node !== undefined && this.#votes.get(id) === "refuses" ? describeRefusal(node.name) : undefined;
   }
 
-  /** Set while no session may stay open. */
+  /** Returns why the coordinator is paused and whether this node accepts it. Undefined if it is not paused. */
   coordinatorPauseOf(id: NodeId): CoordinatorPause | undefined {
     const reason = this.pauseReason;
     return reason === undefined ? undefined : { reason, isAcceptedByNode: this.#votes.get(id) === "accepts" };

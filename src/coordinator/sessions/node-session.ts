@@ -1,5 +1,6 @@
-// Runs one session with one agent: the handshake (challenge, open, welcome), heartbeats and lease renewals, and the
-// sending of assignments and routes. The agent's reports are passed to `events`.
+// Runs one session with one agent. It performs the handshake (the frames challenge, open and welcome), answers
+// heartbeats with lease renewals, and sends the node its assignments (tasks to run) and routes (network configuration).
+// The agent's reports are passed to `events`.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
@@ -66,7 +67,7 @@ export type SessionContext = {
   readonly events: SessionEvents;
   /** Returns a new random nonce for the agent to sign. */
   readonly newNonce: () => string;
-  /** Returns the images that stored service versions name. */
+  /** Returns the images that the stored service versions refer to. Nodes must keep them. */
   readonly keptImages: () => readonly string[];
   /** Returns a config's content as Base64, if the node's assignments need it. */
   readonly configOf: (id: NodeId, config: string) => string | undefined;
@@ -247,7 +248,7 @@ export class NodeSession {
     });
   }
 
-  /** Sends a node whose host is shutting down the number of its tasks that are still moving. */
+  /** Reports to a node that is shutting down how many of its tasks are still moving to other nodes. */
   sendMovingCount(tasks: number): void {
     if (this.#closeReason === undefined) this.#stream.send({ type: "shutdownProgress", tasks });
   }

@@ -40,7 +40,10 @@ export class ReportBatcher {
   #dueMs = 0;
   /** True if the last commit failed because the disk was full. */
   #isDiskFull = false;
-  /** Converts the reports of the last commit to changes, whether or not that commit succeeded. */
+  /**
+   * A function that returns the state changes for the most recent batch of reports, even if committing that batch
+   * failed.
+   */
   #lastReports: ((state: State) => CommitRequest) | undefined;
 
   constructor(queue: CommitQueue, clock: Clock, log: Log) {
@@ -76,7 +79,10 @@ export class ReportBatcher {
     return this.#flush();
   }
 
-  /** Adds the reports that cannot be saved because the disk is full. The result is for display, not for decisions. */
+  /**
+   * Returns the state including the reports that cannot be saved because the disk is full. Use it for display only, not
+   * for decisions.
+   */
   withUnsavedReports(state: State): State {
     if (!this.#isDiskFull || this.#lastReports === undefined) return state;
     const copy = copyState(state);
@@ -96,15 +102,15 @@ export class ReportBatcher {
   #flush(): Promise<void> {
     this.#timer?.cancel();
     this.#timer = undefined;
-    const addTaskStatuses = [...this.#tasks.values()];
+    const taskStatuses = [...this.#tasks.values()];
     const removedTasks = [...this.#removedTasks];
     const facts = [...this.#facts];
-    const requeue = (): void => this.#requeue(addTaskStatuses, removedTasks, facts);
+    const requeue = (): void => this.#requeue(taskStatuses, removedTasks, facts);
     this.#tasks.clear();
     this.#removedTasks.clear();
     this.#facts.clear();
     const reports = (state: State): CommitRequest =>
-      applyReports(state, addTaskStatuses, removedTasks, facts, this.#clock.nowMs());
+      applyReports(state, taskStatuses, removedTasks, facts, this.#clock.nowMs());
     this.#lastReports = reports;
     return this.#queue
       .commit((state) => ({ ...reports(state), result: undefined }))
@@ -122,11 +128,11 @@ export class ReportBatcher {
 
   /** Requeues reports after a failed commit, unless newer ones have arrived. */
   #requeue(
-    addTaskStatuses: readonly { readonly nodeId: NodeId; readonly status: TaskStatus }[],
+    taskStatuses: readonly { readonly nodeId: NodeId; readonly status: TaskStatus }[],
     removedTasks: readonly (readonly [TaskId, NodeId])[],
     facts: readonly (readonly [NodeId, Facts])[],
   ): void {
-    for (const report of addTaskStatuses)
+    for (const report of taskStatuses)
       if (!this.#tasks.has(report.status.id)) this.#tasks.set(report.status.id, report);
     for (const [id, nodeId] of removedTasks) this.#removedTasks.set(id, nodeId);
     for (const [id, reportedFacts] of facts) if (!this.#facts.has(id)) this.#facts.set(id, reportedFacts);

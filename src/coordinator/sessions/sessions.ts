@@ -152,7 +152,7 @@ export class Sessions {
     for (const id of affectedNodes) this.#connections.get(id)?.session?.sendAssignments();
   }
 
-  /** Sends a node whose host is shutting down the number of its tasks that are still moving. */
+  /** Reports to a node that is shutting down how many of its tasks are still moving to other nodes. */
   sendMovingCount(id: NodeId, tasks: number): void {
     this.#connections.get(id)?.session?.sendMovingCount(tasks);
   }
@@ -243,7 +243,7 @@ export class Sessions {
     if (this.#connections.get(connection.node.id) === connection) this.#scheduleDial(connection.node.id);
   }
 
-  /** Opens a session on a stream. It replaces an older session of the node, which the agent closes too. */
+  /** Opens a session on a stream and closes the node's previous session. The agent closes the previous session too. */
   async #openSession(connection: NodeConnection, stream: ControlStream): Promise<void> {
     const session = await NodeSession.open(connection.node, stream, this.#context);
     if (this.#isStopped || this.#connections.get(connection.node.id) !== connection)

@@ -23,8 +23,8 @@ export type BackupInput = {
 
 /**
  * Returns a function that creates backups one at a time, because each backup needs several times the database's size in
- * memory. `isStateBackup` marks the automatic backups that are stored on nodes. All backups wait in one queue, but a
- * user's backup fails if another user's backup is in progress.
+ * memory. `isStateBackup` marks the automatic backups that are stored on nodes. Backups wait for each other, with one
+ * exception: a user's backup is rejected while another backup requested by a user is pending.
  */
 export function createBackups(input: BackupInput): (isStateBackup?: boolean) => Promise<PackedBackup> {
   const serialQueue = new SerialQueue();
@@ -45,14 +45,14 @@ export function createBackups(input: BackupInput): (isStateBackup?: boolean) => 
 }
 
 async function createBackup({
-  snapshot: copy,
+  snapshot: takeSnapshot,
   clock,
   queue,
   chain,
   options,
   secretKey,
 }: BackupInput): Promise<PackedBackup> {
-  const { bytes, revision } = await copy();
+  const { bytes, revision } = await takeSnapshot();
   const metadata = {
     davitVersion: packageJson.version,
     createdAt: new Date(clock.nowMs()).toISOString(),

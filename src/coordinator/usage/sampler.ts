@@ -1,5 +1,6 @@
-// Reads the usage counters of all nodes and computes rates from the previous reading. A node without a recent reading
-// is read twice. Unresponsive nodes are listed in the result and delay it by a few seconds at most.
+// Reads the usage counters of all nodes, and computes rates by comparing them with the previous reading. A node without
+// a recent reading is read twice. An unresponsive node delays the result by a few seconds at most, and is listed with
+// the reason.
 
 import { iso } from "../../api/view-helpers.ts";
 import type { UsageView } from "../../contract/usage.ts";

@@ -1,4 +1,5 @@
-// Checks the source of a copy and activates staged data, for the controllers of transfers and replicas.
+// Activates staged data, which means that a node swaps newly copied data from a staging volume into the real volume.
+// Also checks that the source of a copy has the current data, using the history file that each node keeps for its data.
 
 import { replacedDataName } from "../../core/commands/volumes/replaced-data.ts";
 import { checkNotOnHold } from "../../core/facts/volume-holds.ts";
@@ -33,8 +34,8 @@ export async function sourceHistory(
 }
 
 /**
- * Activates the staged data of a transfer. Returns the names of the volumes that hold replaced data, by the ID of the
- * volume that had it.
+ * Activates the staged data of a move, an import or a restore. Replaced data is kept in another volume: the result maps
+ * each volume's ID to that volume's name.
  */
 export async function activateTransfer(
   store: ActivationStore,
@@ -58,8 +59,8 @@ export async function activateTransfer(
 }
 
 /**
- * Returns the volumes whose data on the replica's node is not an earlier replica of these sources, so that the
- * activation will keep it. The new replica must not have hard links to it: after a promotion, tasks would change both.
+ * Returns the volumes for which the target node has data that must be kept, because it is not an earlier replica of the
+ * same source. The new replica must not be hard-linked to such data: after a promotion, tasks would then change both.
  */
 export async function namesOfDataToKeep(
   store: Pick<VolumeStoreClient, "list">,

@@ -23,10 +23,13 @@ export type Copy = {
   readonly signal?: AbortSignal | undefined;
 };
 
-/** `digest` describes the source at the start of the pass. */
+/** `digest` is a hash of the source's file list at the start of the pass. */
 export type PassResult = { readonly hasChanged: boolean; readonly digest: string };
 
-/** With `isFinal`, the volume's services are stopped or paused. Such a pass fails rather than copy everything again. */
+/**
+ * With `isFinal`, the volume's services are stopped or paused. To keep that short, a final pass fails if it would have
+ * to copy all files again.
+ */
 export async function runPass(transports: CopyTransports, copy: Copy, isFinal: boolean): Promise<PassResult> {
   const { call } = transports.operations;
   const { from, to, names, isReplica, signal } = copy;
@@ -36,7 +39,7 @@ export async function runPass(transports: CopyTransports, copy: Copy, isFinal: b
   let changes = await scan(target.folderIds);
   if (!changes.hasChanges && changes.digest === target.digest) return { hasChanged: false, digest: changes.digest };
   if (isFinal && !(changes.hasChanges && changes.isIncremental)) throw await rejectCopy(transports, copy);
-  // The source is unchanged, so something else has changed the copy.
+  // The source is unchanged but the copy differs, so something has modified the copy. Send all files again.
   if (!changes.hasChanges) changes = await scan([]);
   if (!isFinal) for (const node of [from, to]) await installRsync(transports.shell(node));
   const isTargetEmpty = target.digest === undefined;

@@ -109,8 +109,8 @@ async function relay<Result>(
 }
 
 /**
- * When one side fails, so does the other. The client's error usually says more, except that a `conflict` of the server,
- * such as a full disk, is the cause of both.
+ * Waits for both sides. When one fails, so does the other. Prefers the client's error, which usually has more detail,
+ * unless the server reports a `conflict` such as a full disk.
  */
 async function resultOfBoth<Result>(clock: Clock, client: Promise<Result>, server: Promise<unknown>): Promise<Result> {
   const errors: { client?: unknown; server?: unknown } = {};

@@ -46,7 +46,10 @@ export type RepositoryClient = {
   /** Creates the repository with this format version, unless it exists. */
   readonly init: (target: BackupTarget, format: number) => Promise<void>;
   readonly run: RunRestic;
-  /** Returns why backups in the repository's folder would not last, if it is on a node. */
+  /**
+   * Returns the reason why the repository's folder is unsafe, for example that it is in memory. Only checks folders on
+   * nodes.
+   */
   readonly folderRisk: (target: BackupTarget) => Promise<string | undefined>;
   /** Returns the newest repository format that all these nodes can read. */
   readonly newFormat: (nodes: readonly Node[]) => Promise<number>;

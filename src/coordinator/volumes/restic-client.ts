@@ -1,5 +1,6 @@
-// Combines restic's operations into backups, listings, restores and verifications. Old backups are removed only after a
-// complete backup, and the snapshot of a failed backup is marked, so that it never takes the place of a complete one.
+// Backs up, lists, restores and verifies volume backups with restic. Old backups are removed only after a complete
+// backup. The snapshot of a failed backup is tagged as incomplete, so that the retention policy never keeps it instead
+// of a complete one.
 
 import { emptyVolumeRefusal, failedSnapshotIds, isSameSnapshot } from "../../core/facts/volume-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
@@ -17,10 +18,13 @@ import type {
 import type { BackupTarget, RepositoryClient } from "./repository-client.ts";
 import { cleanSecrets, uncleanedPassword } from "./restic-secrets.ts";
 
-/** How many snapshots one listing measures. Each takes a second or more, and the next listing continues. */
+/**
+ * Maximum number of snapshots whose size is measured per listing. Each measurement takes a second or more, so the rest
+ * are left for later listings.
+ */
 const MAX_MEASUREMENTS = 12;
 
-/** An empty `keep` keeps all snapshots. */
+/** `keep` is the retention policy. If it is empty, all snapshots are kept. */
 type BackupRequest = Omit<SnapshotRequest, "volume"> & { readonly keep: Retention };
 
 export type BackupOutcome = Omit<SnapshotResult, "readFailure"> & {
@@ -29,13 +33,16 @@ export type BackupOutcome = Omit<SnapshotResult, "readFailure"> & {
 };
 
 export type ResticClient = {
-  /** Creates the repository unless it exists, in a format that all `nodes` can read. */
+  /** Creates the repository unless it exists, in a format that the restic versions of all `nodes` can read. */
   readonly create: (target: BackupTarget, nodes: readonly Node[]) => Promise<void>;
   /** Rejects if a file could not be read. Old backups are removed only after a success. */
   readonly backUp: (target: BackupTarget, options: BackupRequest) => Promise<BackupOutcome>;
   /** Lists the snapshots, oldest first. */
   readonly snapshots: (target: BackupTarget, options?: { readonly withSizes: boolean }) => Promise<readonly Snapshot[]>;
-  /** Restores a snapshot into the staging volume of `volume`, and resolves with its ID once it is on disk. */
+  /**
+   * Restores a snapshot into a temporary staging volume for `volume`. Resolves with the snapshot's ID once the data is
+   * on disk.
+   */
   readonly restore: (
     target: BackupTarget,
     volume: string,
@@ -46,7 +53,10 @@ export type ResticClient = {
   readonly verify: (target: BackupTarget) => Promise<VerifyResult>;
 };
 
-/** A repository with the password that opens it. */
+/**
+ * An opened repository: `run` executes restic operations with a working password, and `notes` holds remarks for the
+ * user.
+ */
 type Repository = {
   readonly target: BackupTarget;
   readonly run: <Name extends ResticOperation>(name: Name, input: ResticInput<Name>) => Promise<ResticResult<Name>>;
@@ -59,49 +69,55 @@ export function createResticClient(client: RepositoryClient): ResticClient {
       const risk = await client.folderRisk(target);
       if (risk !== undefined)
         throw new DavitError("conflict", `this folder cannot hold backups: ${risk}. Name another repository`);
-      await client.init((await open(client, target)).target, await client.newFormat(nodes));
+      await client.init((await openRepository(client, target)).target, await client.newFormat(nodes));
     },
     backUp: async (target, options) => {
       const risk = await client.folderRisk(target);
-      const outcome = await backUp(await open(client, target), options);
+      const outcome = await backUp(await openRepository(client, target), options);
       return risk === undefined
         ? outcome
         : { ...outcome, warnings: [...outcome.warnings, `name another repository: ${risk}`] };
     },
     snapshots: async (target, options) => {
-      const repository = await open(client, target);
+      const repository = await openRepository(client, target);
       const snapshots = await listSnapshots(repository);
       return options?.withSizes === true ? await withSizes(repository, snapshots) : snapshots;
     },
     restore: async (target, volume, wanted, mayDeletePrevious = false) => {
-      const repository = await open(client, target);
+      const repository = await openRepository(client, target);
       const snapshot = await findSnapshot(repository, wanted);
       await repository.run("restoreSnapshot", { volume, snapshot, mayDeletePrevious });
       return snapshot.id;
     },
     verify: async (target) => {
-      const repository = await open(client, target);
+      const repository = await openRepository(client, target);
       const snapshot = await findSnapshot(repository, "latest");
       return await repository.run("verifySnapshot", { volume: target.name, snapshot });
     },
   };
 }
 
-/** Prefers the cleaned password, and falls back to the form with which davit 0.2.0 created repositories. */
-async function open(client: RepositoryClient, target: BackupTarget): Promise<Repository> {
+/**
+ * Opens a repository. First tries the password without any carriage return or byte order mark. Falls back to the
+ * password with these characters, because davit 0.2.0 did not strip them when it created repositories.
+ */
+async function openRepository(client: RepositoryClient, target: BackupTarget): Promise<Repository> {
   const secrets = cleanSecrets(target.secrets);
   await client.install(target.node);
-  const repository = bind(client, { ...target, secrets }, []);
+  const repository = repositoryWithLockRetry(client, { ...target, secrets }, []);
   const password = uncleanedPassword(target.secrets);
   if (password === (secrets["RESTIC_PASSWORD"] ?? "")) return repository;
   const failure = await repository.run("listSnapshots", {}).then(() => "", reasonOf);
   if (!failure.includes("wrong password")) return repository;
   const note = "the repository's password includes the carriage return or byte order mark of its secret";
-  return bind(client, { ...target, secrets: { ...secrets, RESTIC_PASSWORD: password } }, [note]);
+  return repositoryWithLockRetry(client, { ...target, secrets: { ...secrets, RESTIC_PASSWORD: password } }, [note]);
 }
 
-/** Repeats an operation once if it meets a lock, after removing the locks of killed runs. */
-function bind(client: RepositoryClient, target: BackupTarget, notes: readonly string[]): Repository {
+/**
+ * Creates a `Repository` for the target. If an operation fails because the repository is locked, `run` removes the
+ * locks left by killed restic processes and retries once.
+ */
+function repositoryWithLockRetry(client: RepositoryClient, target: BackupTarget, notes: readonly string[]): Repository {
   const run: Repository["run"] = async (name, input) => {
     try {
       return await client.run(target, name, input);
@@ -118,7 +134,8 @@ async function backUp(repository: Repository, { keep, ...request }: BackupReques
   const { name, node } = repository.target;
   const { readFailure, ...result } = await repository.run("createSnapshot", { ...request, volume: name });
   const { snapshot } = result;
-  // The volume can become empty after the agent's own check, and old agents have no such check.
+  // Check for an empty volume again: it may have been emptied after the agent checked, and old agents do not check at
+  // all.
   const isEmpty = request.refuseIfEmpty && result.bytes === 0;
   if (readFailure !== undefined || isEmpty) {
     const markingError = await repository.run("markSnapshotIncomplete", { snapshot }).then(
@@ -132,7 +149,7 @@ async function backUp(repository: Repository, { keep, ...request }: BackupReques
   const { warnings, untaggedSnapshotIds } = await removeOldBackups(repository, snapshot, keep);
   return {
     ...result,
-    untaggedSnapshotIds: untaggedSnapshotIds,
+    untaggedSnapshotIds,
     warnings: [...result.warnings, ...warnings],
     notes: [...result.notes, ...repository.notes],
   };
@@ -176,14 +193,17 @@ async function removeOldBackups(
   }
 }
 
-/** The snapshots of failed backups count as incomplete even if they are not tagged yet. */
+/**
+ * Lists the snapshots. Those of failed backups are marked as incomplete, even if they are not tagged in the repository
+ * yet.
+ */
 async function listSnapshots({ target, run }: Repository): Promise<readonly Snapshot[]> {
   const stored = await run("listSnapshots", {});
   const failedIds = failedSnapshotIds(stored, target.failedBackups ?? { untaggedSnapshotIds: [] });
   return stored.map((snapshot) => (failedIds.includes(snapshot.id) ? { ...snapshot, isIncomplete: true } : snapshot));
 }
 
-/** Adds missing sizes, the newest first. A snapshot that cannot be measured stays without one. */
+/** Measures the newest snapshots whose size is unknown. If a measurement fails, the size stays undefined. */
 async function withSizes({ run }: Repository, snapshots: readonly Snapshot[]): Promise<readonly Snapshot[]> {
   const sizes = new Map<string, number | undefined>();
   for (const { id } of snapshots.filter(({ bytes }) => bytes === undefined).slice(-MAX_MEASUREMENTS))

@@ -6,7 +6,7 @@ import { isResticAtLeast } from "../../core/protocol/restic-output.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { installPackages } from "../../ssh/bootstrap/engine.ts";
 
-/** Format 2 adds compression. */
+/** The minor version of restic (0.14) that introduced repository format 2, which adds compression. */
 const FIRST_VERSION_WITH_FORMAT_2 = 14;
 /** Distributions with dnf have always shipped at least this version. */
 const OLDEST_DNF_VERSION = "0.16";

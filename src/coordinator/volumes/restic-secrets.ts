@@ -1,5 +1,5 @@
 // Cleans the secrets that restic gets. A secret that was made from a text file ends with a line break, and on Windows
-// may start with a byte order mark. Neither is part of the password that its owner knows. Pure.
+// may start with a byte order mark. Users do not mean either to be part of the password. Pure.
 
 import { DavitError } from "../../core/model/errors.ts";
 import { SSH_KEY_VARIABLE } from "../../core/model/volume-backup.ts";

@@ -18,12 +18,12 @@ const CHECK_INTERVAL_MS = 5_000;
 
 export type StagingCleanupControllerInput = {
   readonly hosts: Pick<VolumeClient, "listStaging" | "removeStaging">;
-  readonly hasOperations: (node: Node) => boolean;
+  readonly supportsVolumeOperations: (node: Node) => boolean;
 };
 
 export class StagingCleanupController extends Controller {
   readonly #input: StagingCleanupControllerInput;
-  /** The boot and the owned staging volumes of each connected node at its last check. */
+  /** For each connected node: its boot ID and the names of the staging volumes in use, at its last check. */
   readonly #checked = new Map<NodeId, string>();
   /** The staging volumes that operations have used on each node, until they are deleted or recorded as leftovers. */
   readonly #used = new Map<NodeId, readonly string[]>();
@@ -42,7 +42,7 @@ export class StagingCleanupController extends Controller {
     const { state, presence } = worldOf(queue.state);
     for (const id of this.#checked.keys()) if (presence.get(id) !== "ready") this.#checked.delete(id);
     for (const node of state.node.values()) {
-      if (!this.#input.hasOperations(node)) continue;
+      if (!this.#input.supportsVolumeOperations(node)) continue;
       const endedNames = this.#endedNames(state, node.id);
       const key = [state.nodeStatus.get(node.id)?.bootId, ...ownedStagingNames(state, node.id)].join();
       if (presence.get(node.id) !== "ready") {

@@ -1,5 +1,5 @@
-// Creates, verifies and restores volume backups. Each run is derived from the state and can safely be interrupted and
-// repeated, so it continues after a coordinator restart.
+// Creates, verifies and restores volume backups. Each such operation (a "run") is stored in the cluster state and can
+// safely be interrupted and repeated, so it continues after a coordinator restart.
 
 import { backupHooksOf } from "../../core/commands/volumes/backup-hooks.ts";
 import {
@@ -16,12 +16,12 @@ import {
 import type { CommandContext } from "../../core/commands/command.ts";
 import {
   outdatedNodeOf,
-  readStages,
-  routeToRepository,
-  repositoryStage,
-  type BackupStage,
+  readableRepositoryCandidates,
+  checkRepositoryReachable,
+  repositoryReadiness,
+  type BackupReadiness,
   nextDueMs,
-  stageOfBackup,
+  backupReadiness,
   startDueBackups,
 } from "../../core/commands/volumes/due-backups.ts";
 import {
@@ -63,10 +63,13 @@ const PERMANENT_ERRORS: ReadonlySet<ErrorCode> = new Set([
   "in_use",
 ]);
 
-/** Names the working directory on a node for listings that belong to no volume. */
+/**
+ * A placeholder for the volume ID when backups are listed without a volume. The ID names the working directory on the
+ * node.
+ */
 const NO_VOLUME_ID = "listings";
 
-type ReadyStage = Extract<BackupStage, { kind: "proceed" }>;
+type ReadyStage = Extract<BackupReadiness, { kind: "proceed" }>;
 /** `repositoryText` is the repository as the user wrote it. */
 type Target = BackupTarget & { readonly repositoryText: string };
 
@@ -100,29 +103,29 @@ export class VolumeBackupController extends Controller {
   async snapshots(volumeId: VolumeId, nodeId: NodeId): Promise<readonly Snapshot[]> {
     const { queue, worldOf } = this.context;
     const { hosts } = this.#input;
-    const stage = repositoryStage(worldOf(queue.state), backupOf(queue.state, volumeId), nodeId, "read");
+    const stage = repositoryReadiness(worldOf(queue.state), backupOf(queue.state, volumeId), nodeId, "read");
     if (stage.kind !== "proceed") throw new DavitError("unavailable", `list the backups: ${stage.reason}`);
     return await hosts.snapshots(await this.#readTargetOf(stage), { withSizes: true });
   }
 
-  /** Like `snapshots`, for backups whose volume need not exist. */
+  /** Like `snapshots`, but takes the location of the backups, so the volume does not need to exist. */
   async sourceSnapshots(source: BackupSource, nodeId: NodeId): Promise<readonly Snapshot[]> {
     const { queue, worldOf } = this.context;
-    const route = routeToRepository(worldOf(queue.state), nodeId, source.repository);
+    const route = checkRepositoryReachable(worldOf(queue.state), nodeId, source.repository);
     if (route.kind !== "proceed") throw new DavitError("unavailable", `list the backups: ${route.reason}`);
     return await this.#input.hosts.snapshots(this.#sourceTarget(source, route, NO_VOLUME_ID), { withSizes: true });
   }
 
   /**
-   * Starts at most one run per volume, because parallel runs would block each other anyway. A stage of kind "proceed"
-   * is ready to run.
+   * Starts the pending runs, or records why they must wait. At most one run per volume is started, because parallel
+   * runs would block each other anyway.
    */
   #startRuns(): void {
     const { queue, worldOf } = this.context;
     for (const record of queue.state.volumeBackup.values()) {
       const { id, run } = record;
       if (run === undefined) continue;
-      const stage = stageOfBackup(worldOf(queue.state), record, run);
+      const stage = backupReadiness(worldOf(queue.state), record, run);
       if (stage.kind !== "wait") this.jobs.run(id, () => this.#runStage(id, run, stage));
       else if (run.message !== stage.reason)
         this.jobs.run(`${id} waits`, async () => void (await queue.commit(recordWaitReason(id, run.id, stage.reason))));
@@ -136,7 +139,7 @@ export class VolumeBackupController extends Controller {
     for (const volume of state.volume.values()) {
       const [nodeId] = state.volumePin.get(volume.id)?.nodeIds ?? [];
       if (nodeId === undefined || !isRepositoryCheckDue(state, volume, nowMs)) continue;
-      const stage = repositoryStage(worldOf(state), backupOf(state, volume.id), nodeId, "write");
+      const stage = repositoryReadiness(worldOf(state), backupOf(state, volume.id), nodeId, "write");
       if (stage.kind === "proceed" && outdatedNodeOf(state, stage) === undefined)
         this.jobs.run(`${volume.id} check`, () => this.#checkRepository(stage));
     }
@@ -165,7 +168,7 @@ export class VolumeBackupController extends Controller {
     await queue.commit(recordRepositoryCheck(before, { key, atMs: clock.nowMs(), ...(failure && { failure }) }));
   }
 
-  async #runStage(id: VolumeId, run: BackupRun, stage: BackupStage): Promise<Retry | undefined> {
+  async #runStage(id: VolumeId, run: BackupRun, stage: BackupReadiness): Promise<Retry | undefined> {
     const { queue, log, clock } = this.context;
     try {
       if (stage.kind !== "proceed") throw new DavitError("conflict", stage.reason);
@@ -211,7 +214,7 @@ export class VolumeBackupController extends Controller {
     const firstTarget = this.#targetOf(stage);
     const { repositoryText } = firstTarget;
     if (used?.repository !== repositoryText) await hosts.create(firstTarget, [...queue.state.node.values()]);
-    const existingBytes = await this.#claim(volume, firstTarget);
+    const existingBytes = await this.#claimRepository(volume, firstTarget);
     const outcome = await hosts.backUp(this.#targetOf(stage), {
       hooks: backupHooksOf(queue.state, volume),
       keep: { ...volume.backup?.keep },
@@ -225,10 +228,11 @@ export class VolumeBackupController extends Controller {
   }
 
   /**
-   * Before a volume's first backup to a repository, rejects with `conflict` if the backups there are another volume's.
-   * Returns the size of the newest of them, or Infinity if that is not known.
+   * Claims a repository before the volume's first backup to it. Rejects with `conflict` if it holds backups of another
+   * volume with the same name. Returns the size of the newest existing backup (0 if there is none, Infinity if the size
+   * is unknown), or undefined if the repository was already claimed.
    */
-  async #claim({ id, name }: Volume, target: Target): Promise<number | undefined> {
+  async #claimRepository({ id, name }: Volume, target: Target): Promise<number | undefined> {
     const { queue } = this.context;
     const { repositoryText: repository } = target;
     const before = backupOf(queue.state, id);
@@ -249,10 +253,15 @@ export class VolumeBackupController extends Controller {
     if (source !== undefined) return this.#sourceTarget(source, stage, stage.volume.id);
     const { queue, worldOf } = this.context;
     const volume = queue.state.volume.get(stage.volume.id) ?? stage.volume;
-    const candidates = readStages(worldOf(queue.state), backupOf(queue.state, volume.id), stage.node.id, volume);
+    const candidates = readableRepositoryCandidates(
+      worldOf(queue.state),
+      backupOf(queue.state, volume.id),
+      stage.node.id,
+      volume,
+    );
     if (candidates.length === 1) return this.#targetOf(stage);
     const reasons: string[] = [];
-    for (const { name, stage: candidate } of candidates) {
+    for (const { name, readiness: candidate } of candidates) {
       try {
         if (candidate.kind !== "proceed") throw new Error(candidate.reason);
         const target = this.#targetOf(candidate);

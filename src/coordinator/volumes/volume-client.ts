@@ -19,13 +19,14 @@ export type VolumeClient = {
    * a few seconds.
    */
   readonly sizes: (node: Node, names: readonly string[]) => Promise<ReadonlyMap<string, number>>;
-  /** Returns those of the named volumes that the node does not have. */
+  /** Returns the names of the given volumes that do not exist on the node. */
   readonly missing: (node: Node, names: readonly string[]) => Promise<readonly string[]>;
   /** Streams the data of a volume as a tar archive. */
   readonly read: (node: Node, volume: Volume) => AsyncGenerator<Uint8Array, void>;
   /**
-   * Unpacks an archive into a staging volume, which is deleted on failure. Resolves once all data is on disk. With
-   * `mayDeletePrevious`, the volume's files are deleted if the disk has no space for both.
+   * Unpacks an archive into a temporary staging volume, which is deleted on failure. Resolves once all data is on disk.
+   * With `mayDeletePrevious`, the volume's current files are deleted if the disk cannot hold both the old and the new
+   * data.
    */
   readonly receive: (
     node: Node,
@@ -34,13 +35,14 @@ export type VolumeClient = {
     mayDeletePrevious: boolean,
   ) => Promise<ImportedArchive>;
   /**
-   * Copies the changes since the last pass, or everything the first time. `isLast` means that nothing writes to the
-   * volume any more, so the result must match it exactly. Rejects with `conflict` if another attempt would not help.
+   * Runs one copy pass: the first pass copies everything, and later passes copy only the changes. `isLast` means that
+   * nothing writes to the volume any more, so the copy must match it exactly. Rejects with `conflict` if a retry would
+   * not help.
    */
   readonly copy: (from: Node, to: Node, volume: Volume, isLast: boolean, signal?: AbortSignal) => Promise<void>;
   /**
-   * Rejects with `conflict` if something on one of the nodes would make the move fail. `hasData` tells whether data of a
-   * volume on the target node is the cluster's own.
+   * Checks both nodes before a move, and rejects with `conflict` if the move would fail. `hasData` returns true if the
+   * target node is known to hold this cluster's data for a volume.
    */
   readonly checkMove: (
     from: Node,
@@ -48,7 +50,7 @@ export type VolumeClient = {
     volumes: readonly Volume[],
     hasData: (volume: Volume) => boolean,
   ) => Promise<void>;
-  /** Deletes staged data that is no longer needed. Never rejects. */
+  /** Deletes the volume's staging volume on the node. Never rejects. */
   readonly discard: (node: Node, volume: Volume) => Promise<void>;
   /** Returns the names of this cluster's staging volumes on a node. */
   readonly listStaging: (node: Node) => Promise<readonly string[]>;
@@ -60,7 +62,10 @@ export type VolumeClient = {
 
 export type VolumeClientInput = CopyTransports & {
   readonly clusterId: string;
-  /** False for the agents of earlier releases, which `stream` and `pipe` serve. */
+  /**
+   * False if the node's agent is too old for volume operations. Shell scripts are then run through `stream` and `pipe`
+   * instead.
+   */
   readonly hasOperations: (node: Node) => boolean;
   readonly stream: HostStream;
   readonly pipe: NodePipe;

@@ -34,14 +34,14 @@ export function createVolumeControllers(
 ): VolumeControllers {
   const transfers = new VolumeTransferController(context, { hosts: volumes, store });
   const backups = new VolumeBackupController(context, { ...backupInput, hosts: restic });
-  const hasOperations = ({ id }: Node): boolean => hasVolumeOperations(context.queue.state, id);
+  const supportsVolumeOperations = ({ id }: Node): boolean => hasVolumeOperations(context.queue.state, id);
   const all = [
     new VolumeDeletionController(context, { deleteOn }),
     transfers,
     backups,
     new VolumeReplicaController(context, { hosts: replicas, store }),
     new VolumeInventoryController(context, { store, newIds: () => backupInput.commandContext().newId }),
-    new StagingCleanupController(context, { hosts: volumes, hasOperations }),
+    new StagingCleanupController(context, { hosts: volumes, supportsVolumeOperations }),
   ];
   return { transfers, backups, all };
 }

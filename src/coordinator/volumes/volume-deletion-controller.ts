@@ -27,7 +27,7 @@ export class VolumeDeletionController extends Controller {
 
   protected override reconcile(): NextRunMs {
     const { queue, worldOf } = this.context;
-    for (const { id: volume, targets: targets } of queue.state.volumeDeletion.values()) {
+    for (const { id: volume, targets } of queue.state.volumeDeletion.values()) {
       for (const target of targets)
         if (deletionBlocker(worldOf(queue.state), volume, target) === undefined)
           this.jobs.run(`${target.nodeId}/${volume}`, () => this.#delete(volume, target));

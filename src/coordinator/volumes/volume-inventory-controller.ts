@@ -1,5 +1,7 @@
-// Reads which volumes each node has and what their histories say, updates the coordinator's records from that, and
-// writes the coordinator's decisions into the histories. Tasks wait for this only after a restore of the coordinator.
+// Keeps the coordinator's volume records and the nodes in agreement. Each node stores a history with its copy of a
+// volume's data, which shows whether that copy is current. This controller lists the volumes and histories of each
+// node, updates the records, and writes changes such as moves back to the histories. Tasks wait for it only after the
+// coordinator was restored from a backup.
 
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { reasonOf } from "../../core/model/errors.ts";
@@ -14,7 +16,7 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 import type { Retry } from "../controllers/work-queue.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";
 
-/** How soon a node that has connected, or has rejected a task, is asked. */
+/** How often the controller checks whether a node must be queried, for example because it has just connected. */
 const CHECK_INTERVAL_MS = 1_000;
 /** How often every node is asked, to notice volumes that were deleted outside davit. */
 const REFRESH_INTERVAL_MS = 30_000;

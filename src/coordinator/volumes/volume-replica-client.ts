@@ -1,5 +1,6 @@
-// Replicates a volume to a second node, with operations of the nodes' agents. If one of the two agents is too old for
-// them, it uses the scripts in legacy/.
+// Keeps a copy (replica) of a volume on a second node, by calling the volume operations of both nodes' agents. Each
+// sync writes to a temporary staging volume, which then replaces the replica. If either agent is too old for these
+// operations, the shell scripts in legacy/ are used instead.
 
 import type { VolumeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
@@ -21,7 +22,7 @@ export type VolumeReplicaClient = {
   readonly sync: (from: Node, to: Node, volume: Volume, isPaused: boolean, isSeparate?: boolean) => Promise<boolean>;
   /** Pauses the containers that use the volumes, for at most MAX_PAUSE_MS. */
   readonly pause: (from: Node, volumes: readonly Volume[]) => Promise<void>;
-  /** Resumes the containers. Rejects if one of them was already running again. */
+  /** Resumes the containers. Rejects if the pause has already ended for one of them. */
   readonly resume: (from: Node, volumes: readonly Volume[]) => Promise<void>;
   /** Rejects unless the staging volume matches the source at the time of the pause. */
   readonly verify: (from: Node, to: Node, volume: Volume) => Promise<void>;
@@ -38,9 +39,12 @@ export type VolumeReplicaClient = {
 export function createVolumeReplicaClient(input: VolumeClientInput): VolumeReplicaClient {
   const { operations, hasOperations } = input;
   const legacy = createLegacyReplicaClient(input, MAX_PAUSE_MS);
-  /** The digest of each volume at its last pass. */
+  /** The digest of each volume after its last sync. `verify` compares the copy with it. */
   const digests = new Map<VolumeId, string>();
-  /** A node is the source of only one sync at a time. */
+  /**
+   * The current pause of each source node. One per node is enough, because a node is the source of only one sync at a
+   * time.
+   */
   const pausesByNode = new Map<string, Pause>();
   const namesOf = (volumes: readonly Volume[]): readonly string[] => volumes.map(({ name }) => name);
   return {

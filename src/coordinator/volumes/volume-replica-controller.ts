@@ -1,7 +1,7 @@
-// Keeps replicas of volumes on other nodes, and promotes a replica when failover is allowed. Most data is copied while
-// the services run. If they write continuously, their containers are paused for the last changes, so that the replica
-// is a consistent snapshot. An interrupted sync leaves the previous replica intact, and the next attempt resumes the
-// sync.
+// Keeps copies (replicas) of volumes on other nodes, and promotes a replica to the primary copy when failover is
+// allowed. Most data is copied while the services run. If the services write continuously, their containers are paused
+// while the last changes are copied, so that the replica is a consistent snapshot. An interrupted sync leaves the
+// previous replica intact, and the next attempt resumes it.
 
 import { shouldAutoPromote, autoPromote } from "../../core/commands/volumes/promote-volume-replica.ts";
 import {
@@ -10,8 +10,8 @@ import {
   recordReplicaStaged,
   recordReplicaFailure,
   recordReplicaSynced,
-  replicaStage,
-  type ReplicaStage,
+  nextReplicaAction,
+  type ReplicaAction,
 } from "../../core/commands/volumes/volume-replicas.ts";
 import { volumeReplicaOf } from "../../core/facts/volume-replicas.ts";
 import type { DataHistory } from "../../core/model/data-history.ts";
@@ -45,8 +45,8 @@ export class VolumeReplicaController extends Controller {
   /** The source nodes of running syncs. A node is the source of only one sync at a time. */
   readonly #busySourceNodes = new Set<string>();
   /**
-   * The replicas whose node may have staged data. They are remembered because a promotion or a move can delete a
-   * replica's record in the middle of a sync.
+   * The replicas whose node may have a temporary staging volume to clean up. They are tracked here because a promotion
+   * or a move can delete a replica's record in the middle of a sync.
    */
   readonly #knownReplicas = new Map<string, VolumeReplica>();
 
@@ -68,7 +68,7 @@ export class VolumeReplicaController extends Controller {
     const { clock } = this.context;
     if (shouldAutoPromote(world, replica, clock.nowMs()))
       return this.jobs.run(`promote ${replica.id}`, () => this.#autoPromote(replica));
-    const stage = replicaStage(world, replica, clock.nowMs());
+    const stage = nextReplicaAction(world, replica, clock.nowMs());
     const sourceNodeId = stage.kind === "copy" ? stage.from : undefined;
     if (stage.kind === "wait" || (sourceNodeId !== undefined && this.#busySourceNodes.has(sourceNodeId))) return;
     this.jobs.run(replica.id, async () => {
@@ -108,17 +108,17 @@ export class VolumeReplicaController extends Controller {
   }
 
   /**
-   * Runs a stage: "copy" syncs the data and then activates it, while "activate" starts from data that is already
-   * staged.
+   * Runs the replica's next step. "copy" syncs the data into staging volumes, and then replaces the replica with them.
+   * "activate" does only the replacement, because the data has already been synced.
    */
-  async #runStage(state: State, replica: VolumeReplica, stage: ReplicaStage): Promise<Retry | undefined> {
+  async #runStage(state: State, replica: VolumeReplica, stage: ReplicaAction): Promise<Retry | undefined> {
     const { queue, log, clock, worldOf } = this.context;
     const to = state.node.get(replica.nodeId);
     const volumes = replica.volumeIds.flatMap((id) => state.volume.get(id) ?? []);
     if (to === undefined || stage.kind === "wait") return undefined;
     try {
       const from = stage.kind === "copy" ? state.node.get(stage.from) : undefined;
-      if (from !== undefined) await this.#stage(replica, from, to, volumes);
+      if (from !== undefined) await this.#syncToStaging(replica, from, to, volumes);
       await this.#activate(replica, to, volumes);
       await queue.commit(recordReplicaSynced(replica, clock.nowMs()));
       return undefined;
@@ -137,8 +137,8 @@ export class VolumeReplicaController extends Controller {
     }
   }
 
-  /** Syncs the current data into staging volumes, and records that. */
-  async #stage(replica: VolumeReplica, from: Node, to: Node, volumes: readonly Volume[]): Promise<void> {
+  /** Syncs the current data into staging volumes, and commits a record that the sync is complete. */
+  async #syncToStaging(replica: VolumeReplica, from: Node, to: Node, volumes: readonly Volume[]): Promise<void> {
     const { queue } = this.context;
     const before = await this.#sourceHistories(from, to, volumes);
     const separateNames = before === undefined ? [] : await namesOfDataToKeep(this.#input.store, replica, to, before);
@@ -150,7 +150,10 @@ export class VolumeReplicaController extends Controller {
     await queue.commit(recordReplicaStaged(replica, atMs, histories));
   }
 
-  /** Returns undefined if one of the agents is too old to record histories. */
+  /**
+   * Returns each volume's data history, which identifies the data on the source node. Returns undefined if either agent
+   * is too old to record histories.
+   */
   async #sourceHistories(
     from: Node,
     to: Node,
@@ -162,7 +165,10 @@ export class VolumeReplicaController extends Controller {
     return await Promise.all(volumes.map((volume) => sourceHistory(this.#input.store, state, from, volume)));
   }
 
-  /** Does nothing if a promotion or a user's choice has ended the replica during the sync. */
+  /**
+   * Replaces the replica's data with the staging volumes. Does nothing if the replica was promoted, moved or removed
+   * during the sync.
+   */
   async #activate({ id }: VolumeReplica, to: Node, volumes: readonly Volume[]): Promise<void> {
     const { state } = this.context.queue;
     const { nodeId, stagedAtMs: copiedAtMs, stagedHistories } = state.volumeReplica.get(id) ?? {};
@@ -176,7 +182,7 @@ export class VolumeReplicaController extends Controller {
     }
   }
 
-  /** Promotes the replica, unless it was deleted from its node since the last inventory. */
+  /** Promotes the replica, after checking that its data still exists on its node. */
   async #autoPromote(replica: VolumeReplica): Promise<Retry | undefined> {
     const { queue, clock, worldOf } = this.context;
     const node = queue.state.node.get(replica.nodeId);

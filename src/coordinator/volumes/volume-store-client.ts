@@ -1,4 +1,5 @@
-// Lists the volumes of nodes, records their history, and activates staged data, through the nodes' agents.
+// Calls the agents to list a node's volumes, to record whether their data is current (its history), and to swap newly
+// copied data into a volume.
 
 import type { DataHistory } from "../../core/model/data-history.ts";
 import type { Node } from "../../core/model/records.ts";
@@ -19,7 +20,7 @@ export type VolumeStoreClient = {
   readonly list: (node: Node) => Promise<Inventory>;
   /** Returns the data's history. Rejects with `conflict` if the volume is gone, or may not become the primary data. */
   readonly assignRole: (node: Node, request: AssignRoleRequest) => Promise<DataHistory>;
-  /** Turns staged data into the volume's data, and keeps what it replaces. */
+  /** Swaps the data of a staging volume into the volume. The replaced data is kept. */
   readonly activate: (node: Node, request: ActivateRequest) => Promise<ActivateResponse>;
 };
 

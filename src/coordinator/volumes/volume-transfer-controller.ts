@@ -1,14 +1,15 @@
-// Transfers volume data to its target node in stages: "copy" runs while the services do, and "activate" swaps the data in
-// once they have stopped. "unlock" restarts them on the old node, and "end" cancels the transfer. Each stage is
-// derived from the state and can safely be repeated, so a transfer continues after a coordinator restart.
+// Transfers volume data to a target node in stages. The "copy" stage copies the data while the services are still
+// running. The "activate" stage puts the new data in place after they have stopped. If the transfer cannot continue,
+// "unlock" lets the services restart on the old node, and "end" cancels the transfer. Each stage is derived from the
+// cluster state and can safely be repeated, so a transfer continues after a coordinator restart.
 
 import {
   endTransfer,
   beginCutover,
-  transferStage,
+  nextTransferAction,
   completeTransfer,
   recordTransferFailure,
-  type TransferStage,
+  type TransferAction,
 } from "../../core/commands/volumes/volume-transfers.ts";
 import { transferOf } from "../../core/facts/volume-transfers.ts";
 import { DavitError, isNoSpaceError, reasonOf } from "../../core/model/errors.ts";
@@ -36,15 +37,15 @@ export type VolumeTransferControllerInput = {
 export class VolumeTransferController extends Controller {
   readonly #input: VolumeTransferControllerInput;
   /**
-   * Transfers whose temporary data has not been deleted yet. Their volumes are kept here too, because those records may
-   * be removed meanwhile.
+   * Transfers whose temporary data has not been deleted yet. Their volume records are kept here too, because a volume
+   * may be removed from the state before the cleanup.
    */
   readonly #needingCleanup = new Map<
     string,
     { readonly transfer: VolumeTransfer; readonly volumes: readonly Volume[] }
   >();
 
-  /** Ends the copy of each transfer that has a running job. */
+  /** The abort controller of each running copy, keyed by transfer ID. */
   readonly #copyAborts = new Map<string, AbortController>();
 
   constructor(context: ControllerContext, input: VolumeTransferControllerInput) {
@@ -57,7 +58,7 @@ export class VolumeTransferController extends Controller {
     const { state } = queue;
     for (const [id, abort] of this.#copyAborts) {
       const transfer = state.volumeTransfer.get(id);
-      const stage = transfer && transferStage(worldOf(state), transfer);
+      const stage = transfer && nextTransferAction(worldOf(state), transfer);
       if (stage === undefined || "reason" in stage) abort.abort(new Error(stage?.reason ?? "the transfer has ended"));
     }
     for (const [id, { transfer, volumes }] of this.#needingCleanup) {
@@ -69,7 +70,7 @@ export class VolumeTransferController extends Controller {
       const { id } = transfer;
       if (!this.#needingCleanup.has(id))
         this.#needingCleanup.set(id, { transfer, volumes: volumesOf(state, transfer) });
-      const stage = transferStage(worldOf(state), transfer);
+      const stage = nextTransferAction(worldOf(state), transfer);
       if (stage.kind !== "wait" && !this.#overlapsEndedTransfer(transfer))
         this.jobs.run(id, () => this.#runStage(transfer, stage), stage.kind);
     }
@@ -94,7 +95,7 @@ export class VolumeTransferController extends Controller {
     );
   }
 
-  async #runStage(transfer: VolumeTransfer, stage: TransferStage): Promise<Retry | undefined> {
+  async #runStage(transfer: VolumeTransfer, stage: TransferAction): Promise<Retry | undefined> {
     const { queue, log } = this.context;
     const { id } = transfer;
     const abort = new AbortController();
@@ -115,7 +116,7 @@ export class VolumeTransferController extends Controller {
     }
   }
 
-  async #execute(transfer: VolumeTransfer, stage: TransferStage, signal: AbortSignal): Promise<void> {
+  async #execute(transfer: VolumeTransfer, stage: TransferAction, signal: AbortSignal): Promise<void> {
     const { queue, clock, worldOf } = this.context;
     const { hosts } = this.#input;
     const { state } = queue;
@@ -176,7 +177,8 @@ export class VolumeTransferController extends Controller {
         if (!queue.state.volumeTransfer.has(id)) return;
         await hosts.copy(from, to, volume, false, signal);
       }
-      // The second pass shows whether the target has space to replace the files that the services change.
+      // Always run a second pass. It reveals whether the target has enough space to replace the files that the services
+      // change.
       if (pass > 1 && clock.bootMs() - startedMs < SHORT_PASS_MS) return;
     }
   }

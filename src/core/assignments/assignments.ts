@@ -106,7 +106,10 @@ function withDueTime(state: State, task: Task, { job }: ServiceSpec, container: 
   return { ...container, env: { ...container.env, ...variables } };
 }
 
-/** The content of a digest never changes, so a node that has it need not pull it again. */
+/**
+ * Pins the image to its digest, if one is known. The content of a digest never changes, so a node that already has the
+ * image need not pull it again.
+ */
 function withImageDigest(
   container: ContainerSpec,
   digest: string | undefined,

@@ -6,9 +6,9 @@ import type { Change } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 
 /**
- * Records that a volume exists on a node once a task has started there with it. That list is part of the volume's pin,
- * the record of which nodes hold its data. If the pin has `hasReplacedData`, earlier data was abandoned or moved, so
- * only tasks that should still be running count.
+ * Records that a volume exists on a node once a task that mounts it has started there. The nodes are listed in the
+ * volume's pin, the record of where its data is. If earlier data was abandoned or moved (`hasReplacedData`), tasks that
+ * were told to stop are ignored.
  */
 export function recordCreatedVolumes(state: State): readonly Change[] {
   // This runs before every plan, so return early if no volume is pinned.

@@ -21,7 +21,7 @@ export function mergeFacts(id: NodeId, stored: NodeStatus | undefined, reported:
     ...(reported.engineVersion === "" && stored !== undefined ? engineFactsOf(stored) : {}),
     id,
     ...(Object.keys(conditions).length === 0 ? {} : { conditions }),
-    ...(lastSeenAtMs === undefined ? {} : { lastSeenAtMs: lastSeenAtMs }),
+    ...(lastSeenAtMs === undefined ? {} : { lastSeenAtMs }),
     ...(recoveredAtMs === undefined ? {} : { recoveredAtMs }),
   };
 }
@@ -35,8 +35,9 @@ function engineFactsOf({ engineVersion, engineLabels, platform, kernel, resource
 }
 
 /**
- * Merges the node's current problems (conditions). Each keeps its start time, even across agent restarts. A condition
- * that the agent has not checked yet stays as it is, and so does `mesh`, which the coordinator sets.
+ * Merges the node's current problems (conditions). Each keeps its start time, even across agent restarts. A stored
+ * condition is kept if the agent has not checked it yet. The `mesh` condition is always kept, because the coordinator
+ * sets it, not the agent.
  */
 function mergeConditions(stored: NodeConditions, reported: Facts, nowMs: number): NodeConditions {
   const unchecked = Object.entries(stored).filter(

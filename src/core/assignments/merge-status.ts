@@ -8,7 +8,10 @@ export function stateRank(state: TaskState): number {
   return TASK_STATES.indexOf(state);
 }
 
-/** Returns the newer status: the later attempt, then the later state, then the later report. Undefined if the report is not newer. */
+/**
+ * Returns the status to store, or undefined if the report is not newer than the stored status. Statuses are ordered by
+ * attempt, then by state. If both are equal, the report wins.
+ */
 export function mergeStatus(stored: TaskStatus | undefined, reported: TaskStatus): TaskStatus | undefined {
   if (stored === undefined) return reported;
   // An agent that lost its data may report fewer attempts or no result, but its final status still counts as final.

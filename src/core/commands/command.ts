@@ -28,18 +28,27 @@ export type CommandContext = {
   readonly source?: VersionSource | undefined;
   /** True if the coordinator has a hook for ACME DNS challenges. */
   readonly hasDnsHook?: boolean;
-  /** If absent, no tag is resolved, and a new version keeps the digest of the version before it. */
+  /**
+   * Provides the image digests of tags. If absent, tags are not resolved, and a new service version keeps the previous
+   * version's digest.
+   */
   readonly digests?: DigestSource;
 };
 
-/** A tag to resolve. Without `refresh`, the image that the nodes already have under this tag is preferred. */
+/**
+ * An image tag to resolve to a digest. Unless `refresh` is set, the image that the nodes already have under this tag is
+ * preferred to the registry's.
+ */
 export type DigestLookup = { readonly image: string; readonly refresh: boolean };
 
 /** Gives a command the digests that were looked up before it ran. */
 export type DigestSource = {
   /** True if the user asked for the newest image of every tag. */
   readonly pull: boolean;
-  /** Returns undefined if the tag could not be resolved. `current` is the digest that the service keeps in that case. */
+  /**
+   * Returns the tag's digest, or undefined if it could not be resolved. `current` is the service's existing digest,
+   * which it then keeps.
+   */
   readonly digestOf: (lookup: DigestLookup, current: string | undefined) => string | undefined;
 };
 

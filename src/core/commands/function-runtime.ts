@@ -1,7 +1,6 @@
-// Restarts functions (services that run a source file instead of an image) after an upgrade has installed a new
-// function runtime. A task uses its node's runtime when it starts, so the restart waits until all nodes have the same
-// one. The cluster record is updated in the same commit, so the restart happens exactly once, even if the coordinator
-// is killed. Pure.
+// Restarts serverless functions after an upgrade has installed a new function runtime. A task uses its node's runtime
+// when it starts, so the restart waits until all nodes have the same runtime. The cluster record is updated in the same
+// commit, so the restart happens exactly once, even if the coordinator is killed. Pure.
 
 import { clusterOf } from "../facts/nodes.ts";
 import { deepEqual } from "../model/canonical.ts";

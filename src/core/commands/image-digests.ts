@@ -1,5 +1,5 @@
-// Decides which digest of its image a service version runs. The digest is stored beside the specification, so a Compose
-// file with a tag stays equal to the version that it created. Pure.
+// Decides which digest of its image a service version runs. The digest is stored outside the specification, so that an
+// unchanged Compose file still equals the deployed version. Pure.
 
 import { isFunction } from "../model/function.ts";
 import { isClusterImage, normalizeImageName, shortDigest, splitDigest } from "../model/image.ts";
@@ -50,8 +50,9 @@ export function runningDigest(state: State, image: string): string | undefined {
 }
 
 /**
- * Returns the template hash for a new version. A different digest gives a different hash, so that tasks are replaced.
- * A version that adopted its digest later has a hash without it, and passes that hash on.
+ * Returns the hash of a new version's task template. The digest is part of it, so a new digest replaces the tasks. If
+ * the digest was recorded only after the deployment, the hash does not include it, and later versions with the same
+ * template keep that hash.
  */
 export function nextTemplateHash(
   current: ServiceVersion | undefined,
@@ -64,7 +65,10 @@ export function nextTemplateHash(
   return templateHashWith(spec, imageDigest, context);
 }
 
-/** Compares hashes, because a version that was restored from the nodes has its original hash but not all its fields. */
+/**
+ * Whether the version has the task template of `spec`. Compares hashes, because a version that was rebuilt after a
+ * restore of the coordinator lacks some fields.
+ */
 function hasTemplate(version: ServiceVersion, spec: ServiceSpec, context: CommandContext): boolean {
   return [undefined, version.imageDigest].some(
     (digest) => templateHashWith(spec, digest, context) === version.templateHash,
@@ -88,7 +92,10 @@ export function describeDigestChange(
   return [`image ${withDigest(before.imageDigest)} → ${withDigest(after.imageDigest)}`];
 }
 
-/** Records the digest that the tasks of a version run, also in the versions that share these tasks. Replaces no task. */
+/**
+ * Records the digest that a version's tasks run, in all versions of the service with the same task template. Replaces
+ * no task.
+ */
 export function adoptImageDigest(
   state: State,
   { serviceId, templateHash }: ServiceVersion,

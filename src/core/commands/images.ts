@@ -151,8 +151,8 @@ export function withStoredImage(state: State, action: string, spec: ServiceSpec)
 }
 
 /**
- * Returns the image with this name that a service of the stack runs, although it has no record. That happens if it was
- * pushed after the backup from which the coordinator was restored.
+ * Finds an image with this name that a service of the stack runs but that has no image record. That happens if the
+ * image was pushed after the backup from which the coordinator was restored.
  */
 function imageOnlyOnNodes(state: State, { stack, template }: ServiceSpec): string | undefined {
   const name = normalizeImageName(template.container.image);

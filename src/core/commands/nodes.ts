@@ -29,7 +29,7 @@ const GENERIC_KIND = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/;
 export function updateNode(input: {
   readonly ref: string;
   readonly patch: NodePatch;
-  /** The host keys that the node and its jump hosts have presented and the user has accepted. */
+  /** The new SSH host keys of the node and its jump hosts, already accepted by the user. */
   readonly hostKeys?: Pick<Node, "hostKey" | "jump"> | undefined;
   readonly ifMatch?: IfMatch | undefined;
 }): Command<Node> {

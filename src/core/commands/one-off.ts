@@ -1,6 +1,6 @@
-// Creates and removes the one-off services of `davit run`. A one-off service is a job with one task and a copy of
-// another service's container. So the scheduler places it next to its volumes, and it gets no connections. Its
-// container starts only when a user is attached to it. Pure.
+// Creates and removes the one-off services of `davit run`. A one-off service is a job with one task, whose container
+// settings are copied from another service. The scheduler places it on the node with its volumes, and it gets no
+// traffic. Its container starts only when a user is attached to it. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import { isFunction } from "../model/function.ts";
@@ -125,7 +125,7 @@ function oneOffSpec(
         }),
         openStdin: true,
       },
-      // A migration must also run on a node that its service has filled.
+      // Reserve nothing, so that the container also fits on a node that is fully reserved.
       resources: { ...resources, reservations: { ...resources.reservations, cpus: 0, memoryBytes: 0 } },
       placement: {
         constraints: [...placement.constraints, ...constraints],

@@ -100,7 +100,7 @@ export function promoteRollout(input: ServiceRef): Command<Service> {
     if (isPaused(rollout) || service.rolloutRequest?.paused === true)
       throw rolloutConflictError("promote", service, `it is paused: ${rollout.message}`, resumeOrAbortHint(service));
     if (phase === "trial" && rollout.healthySinceMs === undefined) {
-      const { done = 0, total: total } = rollout.progress ?? {};
+      const { done = 0, total } = rollout.progress ?? {};
       const healthyCount = total === undefined ? "none" : `${done} of ${total}`;
       throw rolloutConflictError(
         "promote",

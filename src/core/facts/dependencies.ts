@@ -1,6 +1,6 @@
-// Evaluates `depends_on`: a service waits for its dependencies before its first tasks and before the tasks of a new
-// version. It waits once per change; moved, restarted or added tasks do not wait again. It does not wait for services
-// that are scaled to zero, stopped, removed or suspended. Pure.
+// Evaluates `depends_on`. A service waits for its dependencies before it starts its first tasks, and again before it
+// starts a new version. Tasks that are later moved, restarted or added do not wait. Dependencies that are scaled to
+// zero, stopped, removed or suspended are ignored. Pure.
 
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import type { Rollout } from "../model/rollout.ts";

@@ -9,9 +9,9 @@ import type { Cluster, Node } from "../model/records.ts";
 import type { State, World } from "../model/world.ts";
 
 /**
- * Whether a node was removed, was confirmed dead, or has not responded since its lease expired. After a coordinator
- * restart, or while failover is suspended, such a node's presence is only "silent" (not responding). Its stored
- * `lastSeenAtMs` then shows that it is still lost.
+ * Whether a node is lost: it was removed, was confirmed dead, or has not responded since its lease expired. After a
+ * coordinator restart, or while failover is suspended, `presence` does not report lost nodes. The stored `lastSeenAtMs`
+ * is therefore checked too: it is set only while a node is lost.
  */
 export function isLost(world: World, nodeId: NodeId): boolean {
   const node = world.state.node.get(nodeId);

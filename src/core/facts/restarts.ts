@@ -1,6 +1,6 @@
 // Computes the restart backoff. The delay doubles, so that a container that keeps crashing causes little load. It is
-// capped at one minute, so that the task recovers soon after the cause is fixed. Also defines the hint for a task that
-// keeps exiting successfully and was probably meant to run once. Pure.
+// capped at one minute, so that the task recovers soon after the cause is fixed. Also defines the messages for tasks
+// that exited successfully or were stopped outside davit. Pure.
 
 /** The maximum delay between two attempts. */
 export const BACKOFF_MAX_MS = 60_000;

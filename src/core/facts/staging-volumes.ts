@@ -1,4 +1,5 @@
-// Finds the staging volumes that recorded operations use. Pure.
+// Finds the staging volumes (temporary volumes that receive copied data) that are in use according to the stored
+// records. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import { stagingName } from "../model/staging-volume.ts";

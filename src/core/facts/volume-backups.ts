@@ -27,7 +27,10 @@ export function isRepositoryDamage(message: string): boolean {
   return DAMAGE_PATTERN.test(message);
 }
 
-/** Returns the period in which backups have failed since the last successful one. Version 0.2.0 stored only its end. */
+/**
+ * Returns the period in which backups have failed since the last successful one. davit 0.2.0 stored only the time of
+ * the last failure, so for its records the period starts at the last successful backup.
+ */
 export function failedSpanOf(
   { failedSpan, lastFailures, lastBackup }: VolumeBackup,
   createdAtMs: number,
@@ -38,10 +41,10 @@ export function failedSpanOf(
 }
 
 /**
- * Returns the IDs of the incomplete snapshots of failed backups: those in `untaggedSnapshotIds` (known, but not yet
- * tagged as incomplete), and those made during the period of failures (`span`). `snapshots` are sorted, oldest first.
- * Being newer than the last good snapshot is not enough, because a restored coordinator has no record of the latest
- * good backups.
+ * Returns the IDs of the incomplete snapshots that failed backups left behind. These are the snapshots in
+ * `untaggedSnapshotIds`, plus those made after the last good snapshot and during the period of failures (`span`). The
+ * period is checked because a coordinator that was restored from a backup may not know the latest good snapshots.
+ * `snapshots` must be sorted oldest first.
  */
 export function failedSnapshotIds(
   snapshots: readonly { readonly id: string; readonly atMs: number }[],
@@ -70,8 +73,8 @@ export function isCurrentFailure(
 }
 
 /**
- * Removes a failed restore from the record once it is older than the retention time, unless it revealed damage.
- * Otherwise returns the same record.
+ * Returns the record without its failed restore, if that failure is older than FAILED_RESTORE_RETENTION_MS and did not
+ * reveal a damaged repository. Otherwise returns the record unchanged.
  */
 export function withoutExpiredFailure(record: VolumeBackup, nowMs: number): VolumeBackup {
   const { lastFailures: { restore, ...others } = {}, ...rest } = record;

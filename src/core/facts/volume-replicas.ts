@@ -1,5 +1,5 @@
-// Looks up volume replicas (second copies of a volume on another node), their lag, and stale volume data on nodes.
-// Pure.
+// Looks up volume replicas (second copies of a volume on another node), their lag, and stale data (outdated copies of a
+// volume that were left on a node). Pure.
 
 import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Volume } from "../model/records.ts";

@@ -45,7 +45,7 @@ export function isInUse(state: State, { volumeIds, from, to }: VolumeTransfer): 
   );
 }
 
-/** Why a node cannot take the data of a move or a replica. */
+/** The reason shown when a node has no disk space for a moved volume or a volume replica. */
 export const NO_SPACE_REASON = "its disk has no space for the data";
 
 /** Whether the node's agent is new enough to move, import and export volumes. */

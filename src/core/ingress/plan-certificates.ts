@@ -25,8 +25,8 @@ const RETRY_DELAYS_MS = [1, 5, 15, 60, 240].map((minutes) => minutes * MINUTE_MS
 const RENEWAL_FRACTION = 2 / 3;
 const JITTER = 1 / 20;
 /**
- * The fraction of its lifetime after which a certificate is renewed at the latest, whatever the authority suggests. It
- * leaves a tenth of the lifetime for failed attempts.
+ * The latest renewal time, as a fraction of the certificate's lifetime. It applies even if the authority suggests a
+ * later time, and leaves a tenth of the lifetime for retries.
  */
 const LATEST_RENEWAL_FRACTION = 9 / 10;
 

@@ -22,7 +22,10 @@ export type Acceptance = {
   readonly counted: number;
 };
 
-/** Why the coordinator changes nothing while the vote is undecided, and whether one node has accepted it. */
+/**
+ * Describes why the coordinator is paused while the vote is undecided. `isAcceptedByNode` is the vote of the node that
+ * the caller asked about.
+ */
 export type CoordinatorPause = { readonly reason: string; readonly isAcceptedByNode: boolean };
 
 /** Counts the votes. Nodes that were confirmed dead do not vote, unless there are no other nodes. */

@@ -1,5 +1,5 @@
-// Decides which nodes are at fault when agents cannot connect to each other over the mesh. One agent cannot know that:
-// its peer may be down, or the peer's firewall may drop the packets. Pure.
+// Decides which nodes are at fault when agents cannot connect to each other over the mesh, the network between nodes. A
+// single agent cannot decide that, because its peer may be down or the peer's firewall may drop the packets. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import type { NodeStatus } from "../model/records.ts";

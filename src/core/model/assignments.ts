@@ -28,12 +28,15 @@ export type TaskAssignment = {
    * `onlyPrepare` is removed.
    */
   readonly after?: readonly TaskId[];
-  /** With `onlyPrepare`: the container starts when a user attaches to it, and its input ends with the user's. */
+  /**
+   * Marks a task of `davit run`, together with `onlyPrepare`. The container starts when a user attaches to it, and its
+   * standard input closes when the user's input ends.
+   */
   readonly isOneOff?: true;
   readonly container: ContainerSpec;
   /**
-   * Set if davit has added the version's digest to `container.image`. It holds the pull policy of the specification.
-   * Agents only store it, for a restore of the coordinator.
+   * The image name and pull policy as the user specified them. Set only if davit has added a digest to
+   * `container.image`. Agents do not use it, but store it so that a restored coordinator can recover the specification.
    */
   readonly resolvedFrom?: Pick<ContainerSpec, "image" | "pullPolicy">;
   readonly resources: ResourceSpec;
@@ -84,9 +87,15 @@ export type VolumeAssignment = {
    * an empty volume.
    */
   readonly mustExist: boolean;
-  /** The initial contents of a new volume, as the parts of a `FolderMount`. If absent, it starts empty. */
+  /**
+   * The initial contents of a new volume: the IDs of the configs that hold the chunks of an uploaded folder. If absent,
+   * the volume starts empty.
+   */
   readonly parts?: readonly string[];
-  /** The generation of the data that the task must get. The agent compares it with the data's history. */
+  /**
+   * Identifies the version of the volume's data that the task must get. The agent compares it with the history that is
+   * stored with the data.
+   */
   readonly lineage?: Lineage;
 };
 

@@ -17,7 +17,7 @@ export type BackupManifest = {
   readonly createdAt: string;
   readonly clusterId: string;
   /**
-   * The number of the coordinator start (epoch) during which the backup was made, and the last revision that it
+   * The sequence number (epoch) of the coordinator run that made the backup, and the last revision that it
    * contains.
    */
   readonly epoch: number;

@@ -1,12 +1,15 @@
-// Defines the history that each copy of a volume's data carries on its node, and the rules that compare histories.
-// Generations, never clocks, tell which copy is the newest, as DRBD's generation UUIDs do. Pure.
+// Defines the history that a node stores with its copy of a volume's data, and the rules that compare histories. Which
+// copy is the newest is decided by generation IDs, as in DRBD, and never by clocks. Pure.
 
-/** Limits the size of a lineage. A copy that has missed more generations counts as unrelated, so davit asks the user. */
+/**
+ * The number of earlier generations that a history lists. A copy that is further behind counts as unrelated, so davit
+ * asks the user.
+ */
 const MAX_SUPERSEDED_GENERATIONS = 100;
 
 /**
- * A generation begins with each decision about which data a volume's tasks use: a move, a promotion, an import, a
- * restore or a user's choice.
+ * A generation and its predecessors. A new generation begins whenever a volume's tasks switch to other data: at a move,
+ * a promotion, an import, a restore or a user's choice.
  */
 export type Lineage = {
   readonly generation: string;
@@ -21,8 +24,8 @@ export type DataHistory = {
   /** The name of the volume that the data belongs to. Replaced data is stored under another name. */
   readonly volume: string;
   /**
-   * Identifies the contents over time. Copies inherit it, while imported, recreated and reactivated stale data gets a
-   * new one. So a replica is an earlier state of all data with the same ID.
+   * Identifies one continuous sequence of writes. Copies inherit the ID. Imported data, a recreated volume and stale
+   * data that is used again each get a new ID. So a replica is an earlier state of any data with the same ID.
    */
   readonly dataId: string;
   readonly lineage: Lineage;
@@ -49,20 +52,20 @@ export function includesGeneration(lineage: Lineage | undefined, generation: str
   return lineage !== undefined && (lineage.generation === generation || lineage.supersedes.includes(generation));
 }
 
-/** Returns the lineages that a copy knows: its own, and the one that superseded it. */
+/** Returns the lineages in a history: the data's own, and the one that superseded it. */
 export function lineagesOf({ lineage, supersededBy }: DataHistory): readonly Lineage[] {
   return supersededBy === undefined ? [lineage] : [lineage, supersededBy.lineage];
 }
 
-/** Whether the coordinator has chosen this data in a decision that the data's history does not record yet. */
-export function isNewChoice(history: DataHistory, assigned: Lineage | undefined): assigned is Lineage {
+/** Whether the coordinator has assigned a generation that the history does not contain yet, as after a promotion. */
+export function isNewGeneration(history: DataHistory, assigned: Lineage | undefined): assigned is Lineage {
   return assigned !== undefined && !lineagesOf(history).some((known) => includesGeneration(known, assigned.generation));
 }
 
 /**
- * Whether a task may use the data, given the lineage that the coordinator assigned. A coordinator with an old state
- * names a generation that the history already knows, so it cannot start a task from a replica or from stale data.
+ * Whether a task may use the data, given the lineage that the coordinator assigned. A replica or stale data needs a new
+ * generation. So a coordinator that was restored from an old backup cannot start a task on it by mistake.
  */
 export function mayUseData(history: DataHistory, assigned: Lineage | undefined): boolean {
-  return history.role === "primary" || isNewChoice(history, assigned);
+  return history.role === "primary" || isNewGeneration(history, assigned);
 }

@@ -53,12 +53,12 @@ export class DiskFullError extends DavitError {
   }
 }
 
-/** Whether a node's disk has no space for the data of a volume. */
+/** Whether the error means that a node's disk has no space for a volume's data. */
 export function isNoSpaceError(error: unknown): boolean {
   return error instanceof DavitError && (error.kind === "no_space" || error.kind === "no_space_for_both");
 }
 
-/** Repeats `hint` under the name `wayOut`, which is part of the released JSON formats. */
+/** Copies `hint` to the field `wayOut`, its old name, which the released JSON formats must keep. */
 export function withLegacyHint<Fields extends { readonly hint?: string | undefined }>(
   fields: Fields,
 ): Fields & { readonly wayOut?: string } {

@@ -1,4 +1,4 @@
-// Chooses names for the volumes that replace folders next to a Compose file. Pure.
+// Chooses names for the volumes that davit creates in place of a Compose file's bind-mounted folders. Pure.
 
 const HASH_CHARACTERS = 8;
 

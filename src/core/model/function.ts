@@ -1,6 +1,6 @@
-// Defines the constants for functions that the CLI, the coordinator, agents and the runtime share. A function is a
-// service with a reserved image name. Its bundle is a folder that is deployed with the stack, so versions, rollbacks
-// and backups need no special handling. Pure.
+// Defines the constants for serverless functions, shared by the CLI, the coordinator, agents and the function runtime.
+// A function is a service with a reserved image name. Its bundled code is a folder that is deployed with the stack, so
+// versions, rollbacks and backups need no special handling. Pure.
 
 /** The reserved image name of functions. Nodes build this image themselves and never pull it from a registry. */
 export const FUNCTION_IMAGE = "davit:function";
@@ -39,8 +39,8 @@ export const RUNTIME_VARIABLES = {
 } as const;
 
 /**
- * The revision of the runtime's code in workers/agent/function. Increase it to roll out a change there to running
- * functions.
+ * The revision of the runtime's code in workers/agent/function. Increase it after changing that code, so that running
+ * functions are restarted with the new runtime.
  */
 const RUNTIME_REVISION = 1;
 

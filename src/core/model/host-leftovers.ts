@@ -41,7 +41,7 @@ export type VolumeDeletion = {
   /** The nodes whose data is still to be deleted. Never empty. */
   readonly targets: readonly PendingDataDeletion[];
   readonly stack?: string;
-  /** When the deletion was requested. */
+  /** The time at which the deletion was requested. */
   readonly requestedAtMs: number;
 };
 

@@ -32,7 +32,7 @@ export type ImageContent = {
 };
 
 export type StoredImage = ImageContent & {
-  /** Consists of the stack and the reference. */
+  /** The record's key, built from the stack and the reference. */
   readonly id: string;
   /** The name, including its tag. */
   readonly name: string;
@@ -44,7 +44,7 @@ export type StoredImage = ImageContent & {
   /** False once the name has been reassigned or removed. */
   readonly isCurrent: boolean;
   readonly pushedAtMs: number;
-  /** Absent while a stored service version uses the image. */
+  /** Since when no stored service version has used the image. Absent while it is in use. */
   readonly unusedSinceMs?: number;
 };
 
@@ -53,8 +53,8 @@ export function isClusterImage(image: string): boolean {
 }
 
 /**
- * Returns the image name for a Compose service with `build` and no `image`. It refers to the last image built for that
- * service.
+ * Returns the image name for a Compose service that has `build` but no `image`. The name refers to the last image built
+ * for that service.
  */
 export function builtImageName(serviceName: string): string {
   return `${CLUSTER_IMAGE_PREFIX}${toPathComponent(serviceName)}`;
@@ -87,7 +87,7 @@ export function isReferenceOf(reference: string, name: string): boolean {
   return digest !== undefined && referenceOf(name, digest) === reference;
 }
 
-/** Whether the reference names the manifest with this digest. */
+/** Whether the reference refers to the manifest with this digest. */
 export function isDigestOf(reference: string, digest: string): boolean {
   return REFERENCE_DIGEST_SUFFIX.exec(reference)?.[1] === hexOf(digest).slice(0, DIGEST_CHARS);
 }

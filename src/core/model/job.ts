@@ -8,8 +8,8 @@ export type { JobSchedule, JobSpec, ConcurrencyPolicy } from "../../contract/ser
 
 export const MAX_RUN_HISTORY = 100;
 /**
- * The maximum number of missed runs that are counted, so this value means "at least this many". Each run takes about 50
- * µs to calculate, which delays heartbeats.
+ * Missed runs are counted only up to this number, so a count of this value means "at least this many". Calculating each
+ * missed run takes about 50 µs, and counting more would delay heartbeats.
  */
 export const MAX_MISSED_COUNT = 1_000;
 

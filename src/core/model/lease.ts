@@ -7,7 +7,7 @@ export type Epoch = { readonly epoch: number; readonly nonce: string };
 export type EpochChain = readonly Epoch[];
 
 /**
- * Duration of a node's lease. Until it expires, the node's tasks with `on_lease_lost: keep` are not replaced elsewhere.
+ * Duration of a node's lease. Until it expires, none of the node's tasks is replaced on another node.
  */
 export const LEASE_MS = 6_000;
 /** Interval between an agent's heartbeats. A lease expires after three lost heartbeats. */

@@ -1,11 +1,11 @@
-// Defines node conditions, which are problems that prevent a connected node from working. The agent reports them with
-// the node's facts, except `mesh`, which the coordinator derives from the reports of all agents. Each condition has a
-// reason, a remedy, a metric, and events for its start and end. Pure.
+// Defines node conditions: problems of a connected node, such as a full disk. Each agent reports its own node's
+// conditions. The exception is `mesh` (the network between nodes), which the coordinator derives from the reports of
+// all agents. Each condition has a reason, a remedy, a metric, and events for its start and end. Pure.
 
 import { NODE_CONDITIONS } from "../../contract/constants.ts";
 import type { WallMs } from "./ids.ts";
 
-const LAST_CHOICE = "the node is the last choice for new tasks";
+const LOWEST_PRIORITY_EFFECT = "the node is the last choice for new tasks";
 
 /**
  * The texts for each condition. `label` is the node's state in lists, `effect` is its consequence for the node,
@@ -20,26 +20,26 @@ export const CONDITIONS = {
   },
   disk: {
     label: "disk full",
-    effect: LAST_CHOICE,
+    effect: LOWEST_PRIORITY_EFFECT,
     remedy: "delete files on its host or enlarge the disk; 'df -h', 'df -i' and 'docker system df' show the usage",
     recovery: "its disk can take data again",
   },
   memory: {
     label: "memory low",
-    effect: LAST_CHOICE,
+    effect: LOWEST_PRIORITY_EFFECT,
     remedy: "give its services memory limits and reservations, or add memory",
     recovery: "memory is available again",
   },
   mesh: {
     label: "mesh down",
-    effect: LAST_CHOICE,
+    effect: LOWEST_PRIORITY_EFFECT,
     remedy:
       "run 'davit node check'; firewalls must allow the mesh's UDP port (by default 51820), and input and forwarding for davit-wg, davit-vx and davit0",
     recovery: "the mesh reports no fault any more",
   },
   ingress: {
     label: "ingress down",
-    effect: LAST_CHOICE,
+    effect: LOWEST_PRIORITY_EFFECT,
     remedy: "keep ports 80 and 443 free on its host; 'journalctl -u davit-ingress' there shows other causes",
     recovery: "its ingress works again",
   },

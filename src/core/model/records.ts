@@ -46,14 +46,17 @@ export type Cluster = {
   readonly encryption?: "wireguard" | "off";
   /** UDP port of the mesh on every node (default: DEFAULT_MESH_PORT). Cannot be changed later. */
   readonly meshPort?: number;
-  /** The sorted function runtimes that the nodes reported when they were last checked. */
+  /** The versions of the serverless function runtime that the nodes reported at the last check, sorted. */
   readonly functionRuntimes?: readonly string[];
   /**
    * The wall clock and boot clock of the coordinator's machine. Recorded at the first clock check after a boot, and
    * after each jump of the wall clock.
    */
   readonly clock?: { readonly bootId: string; readonly wallMs: WallMs; readonly bootMs: number };
-  /** Set after a restore, until all nodes have reported their volumes: the names of those that have not. */
+  /**
+   * The names of the nodes that have not reported their volumes since the coordinator was restored. Absent once all
+   * have reported.
+   */
   readonly awaitedNodes?: readonly string[];
   /**
    * Set together with `awaitedNodes`: the nodes that the backup lists as dead. They may have returned since with newer
@@ -121,7 +124,7 @@ export type Service = {
    * change of the service clears it.
    */
   readonly idleReplicas?: number;
-  /** Set if the stack is a preview: the time at which it is removed. */
+  /** Set if the stack is a preview (deployed with --expires): the time at which it is removed. */
   readonly expiresAtMs?: WallMs;
   /** Users' requests for the current rollout, such as pause or promote. The next change clears it. */
   readonly rolloutRequest?: RolloutRequest;
@@ -139,11 +142,14 @@ export type ServiceVersion = {
   /** Hash of the normalised spec, without the number of replicas. */
   readonly hash: string;
   /**
-   * The registry's digest for the tag in spec.template, which all tasks of this version run. Absent if no registry has
-   * confirmed one; each node then runs the image that it has under the tag.
+   * The registry's digest for the image tag in spec.template. All tasks of this version run that digest. Absent if no
+   * registry has confirmed a digest; each node then runs its local image with that tag.
    */
   readonly imageDigest?: string;
-  /** Hash of spec.template and of the digest at creation. Tasks of two versions with the same template hash are equally up to date. */
+  /**
+   * Hash of spec.template and of the image digest that was known when the version was created. If two versions have the
+   * same template hash, their tasks need no replacement.
+   */
   readonly templateHash: string;
   readonly createdAtMs: WallMs;
   /** Set by the control loop when the version has converged and its monitor period has passed without a failure. */
@@ -175,7 +181,10 @@ export type HostPort = {
 /** Ids of generic resources, by resource name. */
 export type GenericResourceIds = Readonly<Record<string, readonly string[]>>;
 
-/** One placement of a slot on one node with one spec version. Written by the control loop only. */
+/**
+ * One instance of a service: a slot (replica number) placed on one node with one spec version. Written by the control
+ * loop only.
+ */
 export type Task = {
   readonly id: TaskId;
   readonly serviceId: ServiceId;
@@ -380,7 +389,10 @@ export type NodeStatus = {
   readonly conditions?: NodeConditions;
   /** When a condition that the agent reports last ended. Earlier task failures no longer count against the node. */
   readonly recoveredAtMs?: WallMs;
-  /** The input for the condition `mesh`. The peers may be down. Older agents do not report this. */
+  /**
+   * The agent's mesh check, from which the coordinator derives the `mesh` condition. A peer may be unreachable simply
+   * because it is down. Older agents do not report this.
+   */
   readonly meshCheck?: {
     readonly hasSetupFailed: boolean;
     /** Why the setup has failed. */
@@ -402,13 +414,17 @@ export type Volume = VolumeSpec & {
    * not own the volume.
    */
   readonly settingsStack?: string;
-  /** Set if this volume holds data that an import or a restore replaced. It is the name of the original volume. */
+  /**
+   * Set if this volume preserves the old data that an import or a restore replaced. It is the name of the volume that
+   * the data came from.
+   */
   readonly originalName?: string;
-  /** Set if the volume belongs to a preview: the time at which it is deleted. */
+  /** Set if the volume belongs to a preview (a stack deployed with --expires): the time at which it is deleted. */
   readonly expiresAtMs?: WallMs;
   /**
-   * Set if a node reported the volume after a restore from an older state, or if it was restored from a backup before
-   * its stack was deployed. The stack that declares it becomes its owner.
+   * Set if no stack owns the volume yet. Either a node reported it after the coordinator was restored from an older
+   * state, or the volume was restored from a backup before its stack was deployed. The first stack that declares it
+   * becomes its owner.
    */
   readonly isUnclaimed?: true;
   readonly id: VolumeId;

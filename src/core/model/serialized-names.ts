@@ -4,8 +4,9 @@
 type Element<Value> = Value extends readonly (infer Item)[] ? Item : Value;
 
 /**
- * For each field of `Value` that differs: its serialized name, or an object with that name and the table for the fields
- * inside it. The table of a list applies to each item.
+ * A table of the fields of `Value` whose serialized name differs from their name in the code. Each entry is either the
+ * serialized name, or an object with that name and a table for the nested fields. For an array, the nested table
+ * applies to each item.
  */
 export type SerializedNames<Value> = {
   readonly [Field in keyof Value]?:

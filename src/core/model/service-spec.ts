@@ -14,8 +14,9 @@ export {
 
 export const MAX_PRIORITY = 1_000;
 /**
- * The default minimum ready time. It is part of the template hash, so it must not change. With this default, a task is
- * ready as soon as it listens; the time applies only if no port is known.
+ * The default time that a task must run before it counts as ready. With this default, the time applies only if no port
+ * is known; otherwise the task is ready as soon as it listens. The value is part of the template hash, so it must not
+ * change.
  */
 export const DEFAULT_SETTLE_MS = 1_000;
 /** The default time that open connections may continue when a task stops. */

@@ -4,12 +4,15 @@
 import type { Id, NodeId, VolumeId } from "./ids.ts";
 import type { BackupSpec } from "./service-spec.ts";
 
-/** The variable that passes the private key for an SFTP server to a node. */
+/** The environment variable that passes the private key for an SFTP server to a node. */
 export const SSH_KEY_VARIABLE = "DAVIT_SSH_KEY";
 
 export type BackupOperation = "backup" | "verify" | "restore";
 
-/** The backups of a volume in a repository, and the secrets that open them. The volume need not exist. */
+/**
+ * Identifies a volume's backups in a repository, and the secrets needed to read them. The volume itself does not need
+ * to exist.
+ */
 export type BackupSource = Pick<BackupSpec, "repository" | "secretEnv" | "sshKey"> & {
   /** The name of the volume that the backups were made of. */
   readonly volume: string;
@@ -39,7 +42,10 @@ export type BackupRun = {
   readonly source?: BackupSource;
   /** For a restore: the user has agreed that the volume's data is deleted if the node has no space for both. */
   readonly mayDeletePrevious?: true;
-  /** For a backup: the user has agreed that a new or empty volume displaces the existing backups. */
+  /**
+   * For a backup: the user has confirmed it, although the volume is new or empty and its snapshots may push the
+   * existing backups out of retention.
+   */
   readonly isForced?: true;
   /** The number of failed attempts. `message` is the last error, or the reason for waiting. */
   readonly failures?: number;
@@ -51,7 +57,9 @@ export type BackupRun = {
 /** The next run time of a schedule. `atMs` is absent if the schedule has no further runs. */
 export type NextScheduledRun = { readonly schedule: string; readonly atMs?: number };
 
-/** `madeNoSnapshot` is set for a backup that failed before it began to write to the repository. */
+/**
+ * The error of a failed operation. `madeNoSnapshot` is set for a backup that failed before it wrote to the repository.
+ */
 type RunFailure = { readonly atMs: number; readonly message: string; readonly madeNoSnapshot?: true };
 
 export type TimeSpan = { readonly fromMs: number; readonly untilMs: number };
@@ -80,13 +88,16 @@ export type VolumeBackup = {
    */
   readonly usedSettings?: Pick<BackupSpec, "repository" | "secretEnv" | "sshKey"> & { readonly password: string };
   readonly run?: BackupRun;
-  /** The repositories whose backups are earlier states of the volume's current data. */
+  /** The repositories whose backups belong to this volume, as opposed to an earlier volume with the same name. */
   readonly ownRepositories?: readonly string[];
   /** The newest snapshot that the repository had before the volume's first backup there. */
   readonly inheritedSnapshot?: string;
-  /** The transfer that activates a restored backup, and the repository that the backup is from. */
+  /**
+   * Set while a restored backup waits to replace the volume's data: the ID of the transfer that replaces it, and the
+   * repository that the backup came from.
+   */
   readonly stagedRestore?: { readonly transferId: string; readonly repository: string };
-  /** The last successful backup. `warnings` name the parts of the settings that had no effect. */
+  /** The last successful backup. `warnings` describes the backup settings that had no effect. */
   readonly lastBackup?: {
     readonly atMs: number;
     readonly snapshot: string;

@@ -1,5 +1,5 @@
-// Defines the record that lists the nodes with the data of a pinned volume, which is a volume on a node's local disk.
-// Data only.
+// Defines a volume's pin: the record of which nodes hold the volume's data. Only volumes on a node's local disk have a
+// pin. Data only.
 
 import type { Lineage } from "./data-history.ts";
 import type { NodeId, VolumeId } from "./ids.ts";
@@ -13,26 +13,32 @@ export type VolumePin = {
   /** The nodes that the volume is pinned to. May include a removed node whose host still has the data. */
   readonly nodeIds: readonly NodeId[];
   /**
-   * The nodes where the volume was created, because a task has run with it there. If the volume is missing on such a
-   * node, tasks fail instead of starting with an empty volume.
+   * The nodes on which a task has run with the volume, so the volume must exist there. If it is missing on such a node,
+   * tasks fail instead of starting with an empty volume.
    */
   readonly createdOnNodeIds?: readonly NodeId[];
   /** Nodes with stale data that a user has abandoned. No task starts on that data unless the user requests it. */
   readonly staleNodeIds?: readonly NodeId[];
   /**
-   * Set if the volume's earlier data was abandoned or moved. Normally an ended task shows that the volume was created
-   * on its node. With this flag it does not, because the task may have used the earlier data.
+   * Set if the volume's earlier data was abandoned or moved. Ended tasks are then ignored when `createdOnNodeIds` is
+   * updated, because they may have used the earlier data.
    */
   readonly hasReplacedData?: true;
-  /** The generation of the current data. Absent until a node has reported the data, and after davit 0.2.0 changed the pin. */
+  /**
+   * Identifies the version (generation) of the current data. Absent until a node has reported the data, or if davit
+   * 0.2.0 has changed this record since.
+   */
   readonly lineage?: Lineage;
-  /** When a task last had the stale data, by node ID. During a conflict, it covers the current data too. */
+  /**
+   * When a task last used each node's stale data, by node ID. During a conflict, it also has an entry for the current
+   * data.
+   */
   readonly staleUsedAtMs?: Readonly<Record<string, number>>;
   /** Set if the node on which the volume was created no longer has it. */
   readonly isMissing?: true;
   /** Set while davit cannot tell which copy is the newest. */
   readonly conflict?: DataConflict;
-  /** Why the replica that the volume's settings ask for has no usable node. */
+  /** Set if the volume should have a replica on a second node, but no node is suitable: the reason. */
   readonly noReplicaReason?: string;
 };
 
@@ -42,9 +48,9 @@ export type DataConflict = {
    * have newer data.
    */
   readonly kind: "diverged" | "missing";
-  /** The names of the nodes concerned. */
+  /** The names of the nodes involved in the conflict. */
   readonly nodes: readonly string[];
-  /** The lineages of all copies. The generation that the user chooses supersedes them. */
+  /** The data versions of all copies. The copy that the user chooses gets a new version that supersedes them all. */
   readonly lineages: readonly Lineage[];
 };
 
@@ -52,6 +58,9 @@ export type DataConflict = {
 export type UncheckedHost = {
   readonly name: string;
   readonly host: string;
-  /** Set if it joined after the backup was made. Otherwise it was confirmed dead. */
+  /**
+   * Set if the host joined after the backup was made, so the restored state has no record of it. Otherwise the host is
+   * a node that was confirmed dead.
+   */
   readonly isUnknown?: true;
 };

@@ -18,9 +18,12 @@ export type VolumeReplica = {
   readonly nodeId: NodeId;
   /** The time of the replica's snapshot. Absent until the first one is complete. */
   readonly snapshotAtMs?: WallMs;
-  /** The time of a newer snapshot that has arrived and is replacing the current one. */
+  /** The time of a newer snapshot that is fully copied to the node but has not replaced the current one yet. */
   readonly stagedAtMs?: WallMs;
-  /** The histories that the sources had at `stagedAtMs`, in the order of `volumeIds`. Agents of 0.2.0 have none. */
+  /**
+   * The data histories (records that identify a volume's data) of the source volumes at `stagedAtMs`, in the order of
+   * `volumeIds`. Absent if an agent runs davit 0.2.0.
+   */
   readonly stagedHistories?: readonly DataHistory[];
   /** When the last sync ended. */
   readonly syncEndedAtMs?: WallMs;
@@ -30,16 +33,16 @@ export type VolumeReplica = {
    */
   readonly hasEmptyVolumes?: true;
   /**
-   * Set if a user has given up the data that the replica was made from. It is not synced any more. It can be promoted
-   * until a task has created new data, and then becomes stale data.
+   * Set if a user has abandoned the replica's source data. The replica is no longer synced. It can still be promoted to
+   * the primary copy until a task creates new data; after that it counts as stale data.
    */
   readonly isAbandoned?: true;
   /** The error of the last attempt. */
   readonly failure?: string;
   /** The number of failed attempts of the current sync. Absent means 0. */
   readonly failedTries?: number;
-  /** When the last sync was given up. Absent if a sync has succeeded since. */
+  /** When davit stopped retrying the last sync. Absent if a sync has succeeded since. */
   readonly gaveUpAtMs?: WallMs;
-  /** The nodes that had no space for the first sync. Another node takes the replica if it can. */
+  /** The nodes that had no space for the first sync. The replica is placed on another node if possible. */
   readonly fullNodeIds?: readonly NodeId[];
 };

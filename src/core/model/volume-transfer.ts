@@ -13,7 +13,10 @@ export type VolumeTransfer = {
   /** The source node. Absent if a user uploaded the data, which is then already complete on the node `to`. */
   readonly from?: NodeId;
   readonly to: NodeId;
-  /** Set if replaced data is brought back: the name of the volume on the node `to` that holds it. */
+  /**
+   * Set if the transfer brings back data that an import or a restore replaced: the name of the volume on the node `to`
+   * that holds the old data.
+   */
   readonly sourceVolume?: string;
   readonly startedAtMs: number;
   /**

@@ -20,7 +20,7 @@ export type Presence =
    * suspended.
    */
   | "silent"
-  /** The lease has expired and the indirect probe has failed. Its tasks with `on_lease_lost: keep` are replaced. */
+  /** The node's lease has expired, and other nodes cannot reach it either. Failover of its tasks begins. */
   | "lost";
 
 /** Metrics that a node reports every few seconds. Kept in memory only. */

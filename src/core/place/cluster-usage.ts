@@ -304,7 +304,7 @@ export class ClusterUsage {
     return names.flatMap((name) => this.#pins.get(name) ?? []);
   }
 
-  /** Returns the pending deletions of data that removed volumes with these names left on nodes. */
+  /** Returns the pending deletions for these volume names. An earlier volume of the same name may still have data. */
   deletionsOf(names: readonly string[]): readonly VolumeDeletion[] {
     const { volumeDeletion } = this.#state;
     return volumeDeletion.size === 0 ? [] : names.flatMap((name) => volumeDeletion.get(name) ?? []);

@@ -114,10 +114,10 @@ function checkVolumes(
       `have old data of volume ${deletion.id} to delete`,
     );
   if (request.mode.kind === "global" || request.mode.kind === "global-job") return undefined;
-  for (const { volume, nodeIds, staleNodeIds: old } of pins) {
+  for (const { volume, nodeIds, staleNodeIds } of pins) {
     if (volumeHold(world.state, volume) !== undefined)
       return failure(`waits for data of volume ${volume.name}`, `wait for data of volume ${volume.name}`);
-    if (nodeIds.length === 0 && old.includes(node.id))
+    if (nodeIds.length === 0 && staleNodeIds.includes(node.id))
       return failure(`has an old copy of volume ${volume.name}`, `have an old copy of volume ${volume.name}`);
     if (nodeIds.length === 0 || nodeIds.includes(node.id)) continue;
     return failure(`does not have volume ${volume.name}`, `do not have volume ${volume.name}`);

@@ -56,8 +56,8 @@ export type NodeUsage = {
 };
 
 /**
- * A pinned volume, the nodes with its data, and the nodes with stale data. The plan's first placement of the volume
- * adds a node.
+ * A volume that is tied to the nodes that hold its data, plus the nodes with stale data. A new volume has no node until
+ * the first task that uses it is placed.
  */
 export type PinnedVolume = {
   readonly volume: Volume;

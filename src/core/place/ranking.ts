@@ -65,7 +65,9 @@ export function scoresOf(context: SchedulingContext): readonly Score[] {
   ];
 }
 
-/** Ranks nodes with a condition, such as a full disk, after the others. Omitted while no node has one. */
+/**
+ * Ranks nodes that report a health problem, such as a full disk, after the others. Returns no score if no node has one.
+ */
 function conditionScores(cluster: ClusterUsage): readonly Score[] {
   const scoreOf = ({ status }: NodeUsage): number => (status?.conditions === undefined ? 0 : 1);
   return [...cluster.nodes].some((usage) => scoreOf(usage) > 0) ? [{ name: "node conditions", scoreOf }] : [];
@@ -74,8 +76,8 @@ function conditionScores(cluster: ClusterUsage): readonly Score[] {
 /** Returns a function that reports whether node `a` ranks before node `b` by these scores. */
 export function nodeComparator(scores: readonly Score[]): (a: NodeUsage, b: NodeUsage) => boolean {
   return (a, b) => {
-    for (const { scoreOf: of } of scores) {
-      const difference = of(a) - of(b);
+    for (const { scoreOf } of scores) {
+      const difference = scoreOf(a) - scoreOf(b);
       if (difference !== 0) return difference < 0;
     }
     return a.node.id < b.node.id;

@@ -169,17 +169,17 @@ export class ClusterView {
   }
 
   /**
-   * Whether a container of the task may still be running. A task with a task lease counts as stopped in two cases: its
-   * node reports the stop, or the stop is committed and the node has not responded for longer than the task may keep
-   * running.
+   * Whether a container of the task may still be running. A task with a lease, which must never run twice, counts as
+   * stopped in only two cases: its node reports the stop, or the stop is committed and the node has been unresponsive
+   * for long enough that the lease has expired.
    */
   mayStillRun(task: Task): boolean {
     const world = this.#world;
     if (task.nodeId === undefined || isOnDeadNode(world, task) || hasReleasedResources(world.state, task)) return false;
     if (!hasTaskLease(world, task)) return !isOnLostNode(world, task);
     if (task.desired === "running") return true;
-    // `stopGeneration` is the first generation that orders the stop. Until it exists, a node may still get the old
-    // assignments.
+    // `stopGeneration` is the first version of the node assignments that orders the stop. Until that version exists, a
+    // node may still receive the old assignments.
     if (world.routesGeneration < (task.stopGeneration ?? 0)) return true;
     return !this.isSilentFor(task.nodeId, taskReplacementDelayMs(world, task));
   }
@@ -362,13 +362,15 @@ export class ClusterView {
   }
 
   /**
-   * Whether the data of one of the task's volumes is due for deletion on its node. The task's container would keep that
-   * volume in use.
+   * Whether one of the task's volumes is waiting to be deleted on its node. The task's container would block that
+   * deletion.
    */
   usesVolumePendingDeletion({ nodeId, volumes }: Task): boolean {
     const { volumeDeletion } = this.#world.state;
     if (volumeDeletion.size === 0) return false;
-    return volumes.some((name) => volumeDeletion.get(name)?.targets.some((copy) => copy.nodeId === nodeId) === true);
+    return volumes.some(
+      (name) => volumeDeletion.get(name)?.targets.some((target) => target.nodeId === nodeId) === true,
+    );
   }
 
   /** Whether a node's agent can prepare a task without starting it. */

@@ -6,9 +6,11 @@ import type { ClusterView } from "./cluster-view.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "./service-snapshot.ts";
 
 const MAX_ATTEMPTS_ON_NODE = 3;
-/** If a slot's task fails on further nodes too, the cause is probably the service. The task then stays where it is. */
+/**
+ * The number of times that a failing task moves to another node. After that, the cause is probably the service itself.
+ */
 const MAX_MOVES = 2;
-/** The registry gives every node the same answer. Agents report this only as text. */
+/** Matches registry errors, which would be the same on every node. Agents report them only as text. */
 const UNKNOWN_IMAGE_PATTERN = /^image \S+( was not found|: its registry refused)/;
 
 /**

@@ -197,7 +197,7 @@ export function reasonToMove(
 export type LeavingTasks = {
   /** Tasks that stop on this node as soon as their replacements work elsewhere. */
   readonly moving: readonly Task[];
-  /** Tasks that stop with the host, because their data is there or no other node is eligible. */
+  /** Tasks that stop with the host, because their data is on it or no other node is eligible. */
   readonly staying: readonly Task[];
 };
 

@@ -211,14 +211,10 @@ function previousVersionStillRunning({ rollout, versionOf }: ServiceSnapshot): S
 }
 
 /** Stops tasks in slots beyond the number of replicas, and on nodes that are no longer eligible for their version. */
-function stopSurplusTasks(
-  builder: PlanBuilder,
-  snapshot: ServiceSnapshot,
-  { currentSlots: current, oldSlots: old }: SlotSets,
-): void {
+function stopSurplusTasks(builder: PlanBuilder, snapshot: ServiceSnapshot, { currentSlots, oldSlots }: SlotSets): void {
   const { service, tasks } = snapshot;
   const keysOf = (slots: readonly Slot[]) => new Set<string | number>(slots.map((slot) => slot.onlyNode ?? slot.slot));
-  const [currentKeys, oldKeys] = [keysOf(current), keysOf(old)];
+  const [currentKeys, oldKeys] = [keysOf(currentSlots), keysOf(oldSlots)];
   const keyOf = ({ record }: EvaluatedTask): string | number | undefined =>
     service.mode.kind === "global" ? (record.onlyNode ?? record.nodeId) : record.slot;
   const surplusTasks = tasks.filter((task) => !(task.isCurrent ? currentKeys : oldKeys).has(keyOf(task) ?? -1));
@@ -254,7 +250,9 @@ function surplusReason(view: ClusterView, service: Service, { record }: Evaluate
     : `${node.name} does not meet the placement any more`;
 }
 
-/** A rollout of a global service does not wait for a lost node, nor for one whose engine is down. */
+/**
+ * Whether a rollout waits for this slot. For a global service, it skips nodes that are lost or whose engine is down.
+ */
 function countsForRollout(view: ClusterView, slot: Slot): boolean {
   return slot.onlyNode === undefined || (!view.isLost(slot.onlyNode) && view.hasEngine(slot.onlyNode));
 }

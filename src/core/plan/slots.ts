@@ -325,8 +325,8 @@ function planMove(
   const version = versionFor(snapshot, task);
   const wouldFit = (): boolean => view.wouldFit(snapshot.service, version, { slot: slot.slot, insteadOf: task });
   if (task.isOnLeavingNode) {
-    // The host waits only briefly. Tasks that can run elsewhere move immediately; the others stop and start again with
-    // the host.
+    // The host delays its shutdown only briefly. Tasks that can run elsewhere move immediately; the others stop and
+    // start again with the host.
     if (slot.onlyNode === undefined && wouldFit()) replace(builder, snapshot, slot, task, version, reason);
     return "";
   }

@@ -227,8 +227,8 @@ function taskEditOf(step: TaskEditStep): (task: Task) => Task {
     case "resize":
       return (task) => ({ ...task, specVersion: step.version, resize: step.resize });
     case "deregister": {
-      const withdrawal = { startedAtMs: step.atMs, routesGeneration: step.routesGeneration };
-      return (task) => ({ ...task, desiredReason: step.reason, deregistration: withdrawal });
+      const deregistration = { startedAtMs: step.atMs, routesGeneration: step.routesGeneration };
+      return (task) => ({ ...task, desiredReason: step.reason, deregistration });
     }
     case "stop":
       return (task) => ({

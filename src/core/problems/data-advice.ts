@@ -1,5 +1,5 @@
-// Lists the ways to go on when a volume's current data is out of reach, best first: the second copy, a backup, old data,
-// and an empty volume last. Pure.
+// Builds the advice for a volume whose current data is unavailable. The options are listed best first: the second copy
+// on another node, a backup, an old copy, and an empty volume. Pure.
 
 import type { VolumeView } from "../../contract/volumes.ts";
 import { formatSpan } from "../facts/rollouts.ts";

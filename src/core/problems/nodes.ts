@@ -31,7 +31,7 @@ export function nodeProblems(
   { coordinatorVersion, isFailoverSuspended, coordinatorPauseOf }: CoordinatorFacts,
   rejectedTask?: TaskView,
 ): readonly ClusterProblem[] {
-  // A node that was confirmed dead has no vote.
+  // The pause lasts until enough nodes accept this coordinator. A node that was confirmed dead has no vote in that.
   const pause = node.presence === "confirmed dead" ? undefined : coordinatorPauseOf(node.id);
   const down = refusalProblem(node, pause) ?? pausedProblem(node, pause) ?? downProblem(node, isFailoverSuspended);
   return (
@@ -65,7 +65,10 @@ function refusalProblem({ refusal }: NodeView, pause: CoordinatorPause | undefin
   };
 }
 
-/** The coordinator has closed this node's session itself, so the usual remedy for a silent node would do harm. */
+/**
+ * Reports a node that accepts this coordinator, but is disconnected because the coordinator has paused. The node itself
+ * is fine, so the usual remedy for an unreachable node would do harm.
+ */
 function pausedProblem({ presence }: NodeView, pause: CoordinatorPause | undefined): ProblemDetails | undefined {
   if (pause?.isAcceptedByNode !== true || (presence !== "silent" && presence !== "lost")) return undefined;
   return {
@@ -205,7 +208,10 @@ function runtimeProblem({ conditions }: NodeView, rejectedTask: TaskView | undef
   };
 }
 
-/** Warns before a large disk gets the condition `disk`, and for agents that are too old to report it. */
+/**
+ * Warns about low disk space if the node has no `disk` condition. This covers large disks, which reach this threshold
+ * first, and agents that are too old to report conditions.
+ */
 function diskProblem({ measured: metrics, conditions = [] }: NodeView): ProblemDetails | undefined {
   if (conditions.some(({ name }) => name === "disk")) return undefined;
   if (metrics === undefined || metrics.diskFreeBytes >= metrics.diskTotalBytes * LOW_DISK_FRACTION) return undefined;

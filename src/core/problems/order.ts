@@ -4,7 +4,10 @@ import type { ClusterProblem } from "../../contract/status.ts";
 
 const SUBJECT_RANKS = { node: 0, controller: 1, service: 2, job: 3, volume: 4, certificate: 5 } as const;
 
-/** Errors come first, and nodes come before the services that fail because of them. A refusal may stop the whole cluster. */
+/**
+ * Sorts errors before warnings. Within each, nodes that refuse the coordinator come first, because they can stop the
+ * whole cluster. Other node problems come before those of services, which they may have caused.
+ */
 export function compareProblems(a: ClusterProblem, b: ClusterProblem): number {
   return (
     Number(b.severity === "error") - Number(a.severity === "error") ||

@@ -131,7 +131,7 @@ export function jobProblems(
     .map((details) => problemOf(subjectOf("job", job), details));
 }
 
-/** A failure stays a problem until a later run succeeds. */
+/** Reports the last failed run, unless a later run has succeeded. */
 function failedRunProblem(name: string, runs: readonly JobRun[]): ProblemDetails | undefined {
   const run = runs.findLast(({ state }) => state === "failed" || state === "succeeded");
   if (run?.state !== "failed") return undefined;

@@ -54,6 +54,7 @@ export function deletionProblems(
   });
 }
 
+/** Reports a volume that is on hold: davit starts no new tasks with it, for the reason in `hold`. */
 function holdProblem({ hold }: VolumeView): ProblemDetails | undefined {
   if (hold === undefined) return undefined;
   return {
@@ -101,7 +102,7 @@ function removedNodeProblem(volume: VolumeView, ageMsOf: AgeOf): ProblemDetails 
   };
 }
 
-/** A transfer without a source node is an import of uploaded data. */
+/** Reports a failed transfer. Without a source node (`from`), the transfer is an import of uploaded data. */
 function moveProblem({ name, transfer }: VolumeView): ProblemDetails | undefined {
   if (transfer?.message === undefined) return undefined;
   const { from, to, message } = transfer;

@@ -74,7 +74,7 @@ type Messages = {
   };
   accessLog: { request: { query: LogQuery & { readonly service: string } }; lines: AgentLogLine };
   exec: { request: { taskId: string; query: ExecQuery }; frames: true };
-  /** Starts the prepared container of a one-off task, and stops it when the connection closes. */
+  /** Starts the already created container of a `davit run` task, and stops it when the connection closes. */
   attach: { request: { taskId: string; query: Pick<ExecQuery, "cols" | "rows"> }; frames: true };
   /** Opens a TCP connection to the task's container. */
   connect: { request: { taskId: string; query: { readonly port: string } }; frames: true };

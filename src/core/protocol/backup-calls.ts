@@ -1,4 +1,4 @@
-// Defines the requests with which the coordinator has an agent run restic on a volume's backup repository. Data only.
+// Defines the requests from the coordinator to an agent to run restic on a volume's backup repository. Data only.
 
 import type { Snapshot } from "../model/volume-backup.ts";
 import type { PeerListener, PeerRoute } from "./volume-operations.ts";
@@ -18,7 +18,7 @@ export type RepositoryLocation =
   | { readonly kind: "peer"; readonly path: string };
 
 export type RepositoryAccess = {
-  /** Names the working files on the node. Of the operations that change something, one runs at a time for each ID. */
+  /** Used to name the volume's temporary files on the node. Only one write operation per volume runs at a time. */
   readonly volumeId: string;
   readonly location: RepositoryLocation;
   /** The host name in snapshots. It does not change when the volume moves, so the next backup is still incremental. */
@@ -99,7 +99,7 @@ export type ResticRequest<Input> = {
 
 /** `volume` is the name of the volume that is backed up to `path`. */
 export type BackupFolderRequest = { readonly path: string; readonly volume: string };
-/** `risk` says why backups in the folder would not last. */
+/** `risk` is the reason why the folder is unsafe for backups, for example that it is in memory. */
 export type BackupFolderResponse = { readonly risk?: string };
 
 /** The two files of an empty repository, in Base64. Both are encrypted. */
@@ -108,7 +108,10 @@ export type EmptyRepository = { readonly config: string; readonly keyName: strin
 export type BackupOperations = {
   [Name in ResticOperation]: { request: ResticRequest<ResticInput<Name>>; result: ResticResult<Name> };
 } & {
-  /** These two take the place of `initRepository` for a repository on another node. */
+  /**
+   * For a repository on another node, `draftRepository` and then `storeRepository` are used instead of
+   * `initRepository`.
+   */
   draftRepository: { request: ResticRequest<ResticInput<"initRepository">>; result: EmptyRepository };
   storeRepository: { request: { readonly path: string; readonly files: EmptyRepository }; result: null };
   /** Serves this node's files to restic on another node. */

@@ -4,11 +4,11 @@
 import { DavitError } from "../model/errors.ts";
 
 /**
- * Only the coordinator sends the last two. `ack` has the total number of input bytes that it has passed on, as JSON.
- * `started` says that a one-off container runs.
+ * The frame types. Only the coordinator sends `ack` and `started`. `ack` carries the total number of input bytes that
+ * the coordinator has forwarded, as JSON. `started` reports that the container of `davit run` has started.
  */
 export const EXEC_FRAME = { stdin: 0, stdout: 1, stderr: 2, resize: 3, exit: 4, error: 5, ack: 6, started: 7 } as const;
-/** A client that sends this header gets `ack` frames, so that it can limit the input that is under way. */
+/** A client that sends this header receives `ack` frames, which let it limit the amount of unacknowledged input. */
 export const ACK_HEADER = "davit-input-acks";
 const HEADER_BYTES = 5;
 /** The maximum payload size. Output arrives in chunks of at most 64 KiB, so a larger frame is invalid. */

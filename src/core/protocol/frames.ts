@@ -222,7 +222,10 @@ export type ConfigPart = {
 /** The node may not read this config, or the config no longer exists. */
 export type ConfigUnavailable = { readonly type: "configUnavailable"; readonly config: string };
 
-/** Requests the images that stored service versions name. The agent sends this when its disk is nearly full. */
+/**
+ * Requests the images that the stored service versions refer to, which the node must keep. The agent sends this when
+ * its disk is nearly full.
+ */
 export type KeptImagesRequest = { readonly type: "keptImagesRequest" };
 export type KeptImagesFrame = { readonly type: "keptImages"; readonly images: readonly string[] };
 

@@ -18,7 +18,7 @@ export type KeepImagesResponse = { readonly isDone: boolean };
 /** The TCP port on which a node serves stored images to its peers, on its mesh address. */
 export const PEER_IMAGE_PORT = 7_376;
 
-/** Asks for the image that the node has under a name, or for the image of one of its containers. */
+/** Requests details of a local image, identified by its name or by a container that uses it. */
 export type InspectImageRequest = { readonly image: string; readonly containerId?: string };
 export type InspectImageResponse = {
   readonly isPresent: boolean;

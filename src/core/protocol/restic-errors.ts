@@ -51,8 +51,8 @@ export function parseFileError(line: string): FileError | undefined {
 }
 
 /**
- * For agents of 0.2.0: true if the file was deleted or replaced during the backup. `stat` is its birth time and ctime in seconds, or the
- * error message of stat.
+ * Returns true if the file was deleted or replaced during the backup. `stat` is the file's birth time and ctime in
+ * seconds, or the error message of the stat command. Used only with agents of davit 0.2.0.
  */
 export function hasVanished(stat: string, backupStartS: number): boolean {
   const [, birthTime, changeTime] = /^([\d.]+) ([\d.]+)$/.exec(stat) ?? [];
@@ -67,7 +67,7 @@ export function describeFileError({ path, reason }: FileError): string {
   return reason === "" ? name : `${name} (${reason})`;
 }
 
-/** A line that was cut off counts as an error about a file without a name. */
+/** Parses one JSON line. A truncated line is treated as an error about an unknown file. */
 function parseErrorLine(line: string): ErrorLine {
   try {
     return JSON.parse(line) as ErrorLine;

@@ -1,4 +1,4 @@
-// Defines the streams to a task's container that the API can ask the coordinator for, apart from exec. Types only.
+// Defines the requests for streams to a task's container, for `davit run`, `cp` and `port-forward`. Types only.
 
 export type TaskStreamRequest =
   /** Starts a one-off container. A size of 0 means that there is no terminal. */

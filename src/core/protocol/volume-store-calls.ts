@@ -1,5 +1,5 @@
-// Defines the requests with which the coordinator lists a node's volumes, records their history, and turns staged data
-// into a volume's data. Data only.
+// Defines the requests with which the coordinator lists a node's volumes, records whether their data is current (its
+// history), and swaps the data of a staging volume into a volume (an activation). Data only.
 
 import type { DataHistory, Lineage } from "../model/data-history.ts";
 
@@ -29,8 +29,8 @@ export type AssignRoleRequest = { readonly volume: string; readonly assignment: 
 /** What a staging volume holds. */
 export type StagedContent =
   /**
-   * A copy of another node's data, for a move or a replica. It becomes a replica in both cases, so a move that is
-   * interrupted before its commit changes nothing about which data is current.
+   * A copy of another node's data, for a move or a replica. It gets the role "replica" in both cases. The data of a
+   * move becomes primary only after the coordinator has committed the move.
    */
   | { readonly kind: "copy"; readonly source: DataHistory; readonly copiedAtMs: number }
   /** Imported, restored or reactivated data. It becomes the primary data. */
@@ -51,7 +51,7 @@ export type ActivateRequest = {
    * volume, or unknown. Unknown data is not touched, and the request fails.
    */
   readonly existingData: "replica" | "known" | "unknown";
-  /** Set if a sync stages nothing when the volume on this node already equals its source. */
+  /** Set if the staging volume may be absent, because the sync found that the volume already equals its source. */
   readonly mayBeUnchanged?: true;
 };
 

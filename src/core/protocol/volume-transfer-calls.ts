@@ -18,14 +18,16 @@ type CopyTarget = CopyNames & PassOptions & { readonly isReplica: boolean };
 
 /** The data that the target node already has. */
 export type CopyState = {
-  /** IDs of the folder with this data, and of the folder that it was linked from. Empty if there is no data. */
+  /**
+   * IDs of the folder with this data, and of the folder whose files it was hard-linked from. Empty if there is no data.
+   */
   readonly folderIds: readonly string[];
   /** A hash of the files' names, types, modes, owners, sizes and times. */
   readonly digest?: string;
 };
 
 export type Changes = {
-  /** False if the source has no listing for the target's folder. Then all files count as changed. */
+  /** False if the source has no saved file list for the target's folder. Then all files count as changed. */
   readonly isIncremental: boolean;
   readonly hasChanges: boolean;
   /** The space of all files that are to be sent. */
@@ -45,7 +47,9 @@ export type SendStep =
   | { readonly kind: "delete" }
   | ({ readonly kind: "update" } & Pick<Changes, "holeBytes" | "space">);
 
-/** The containers that `pauseUsers` has paused, and the systemd timer that resumes them if nothing else does. */
+/**
+ * The containers that `pauseUsers` has paused, and a systemd timer that resumes them if `resumeUsers` is never called.
+ */
 export type Pause = { readonly containerIds: readonly string[]; readonly timer: string };
 
 export type ImportedArchive = { readonly replacedFiles: number; readonly isPreviousDataDeleted: boolean };
@@ -61,9 +65,12 @@ export type TransferOperations = {
   prepareCopy: { request: CopyTarget & { readonly needed: Space }; result: { readonly folderId: string } };
   sendFiles: { request: CopySource & { readonly step: SendStep; readonly peer: PeerRoute }; result: null };
   receiveFiles: { request: CopyNames & PassOptions & { readonly peer: PeerListener }; result: null };
-  /** Records that the folder has the files of the last scan. Drops the listings of all folders not in `keep`. */
+  /**
+   * Saves the file list of the last scan as the contents of that folder. Deletes the saved lists of all folders not in
+   * `keep`.
+   */
   saveListing: { request: CopyNames & { readonly folderId: string; readonly keep: readonly string[] }; result: null };
-  /** Deletes the source's listings, so that the next pass sends all files. */
+  /** Deletes the source's saved file lists, so that the next pass sends all files. */
   discardListings: { request: CopyNames; result: null };
   /** Rejects with `conflict` if the volume cannot leave this node. Returns its size. */
   checkMoveSource: { request: { readonly volume: string }; result: Space };

@@ -7,7 +7,9 @@ import type { Frame } from "./frames.ts";
 
 const NODE_FIELDS = { fields: { networkError: "networkTrouble" } } as const;
 
-/** For each frame, `type` is its type on the wire. */
+/**
+ * Maps each frame's type in the code to its type on the wire (`type`) and to the wire names of its fields (`fields`).
+ */
 const WIRE_NAMES: {
   readonly [Type in Frame["type"]]?: {
     readonly type?: string;
@@ -53,7 +55,7 @@ export function frameToWire(frame: Frame): object {
   return { ...(translation.translator.toSerialized(frame) as object), type: translation.wireType };
 }
 
-/** A frame of an unknown type is returned as it is. */
+/** Converts a received frame to the names used in the code. A frame of an unknown type is returned unchanged. */
 export function frameFromWire(json: { readonly type: string }): Frame {
   const translation = BY_WIRE_TYPE.get(json.type);
   if (translation === undefined) return json as Frame;

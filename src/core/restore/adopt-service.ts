@@ -1,6 +1,6 @@
-// After the coordinator is restored from a backup, adopts the running tasks of one service that the backup lacks: it
-// creates records for them, their version, replica count and volumes. A service that is not in the backup is recreated
-// from the assignments on its nodes. Pure.
+// After the coordinator is restored from a backup, a service may have running tasks that the backup lacks. This file
+// adopts them: it creates records for the tasks, their version and their volumes, and raises the replica count. A
+// service that is not in the backup is recreated from the task assignments that its nodes report. Pure.
 
 import { deploymentKey } from "../facts/jobs.ts";
 import { needsVirtualAddress, createAddressAllocator } from "../commands/service-address.ts";
@@ -152,8 +152,8 @@ function adoptVersion(
 }
 
 /**
- * Handles a stored image that was pushed after the backup. Its name must no longer mean the older image, or the next
- * deployment would bring the older code back.
+ * Handles an image that was pushed to the coordinator after the backup. The name is removed from the older image in the
+ * backup, or the next deployment would bring the older code back.
  */
 function untagOlderImages(draft: AdoptionDraft, { name, stack, template }: ServiceSpec): void {
   const { image } = template.container;
@@ -297,9 +297,9 @@ function withNewestVersion(
 }
 
 /**
- * Raises the replica count to cover all running tasks, and allocates a missing virtual address. `idleReplicas` is the
- * reduced replica count of a service that is scaled down while idle; it is dropped if more tasks run. A service with
- * running tasks is not stopped.
+ * Raises the replica count to cover all running tasks, and allocates a missing virtual address. Clears `stopped`,
+ * because the service has running tasks. Also clears `idleReplicas` (the reduced count of an idle service) if more
+ * tasks than that are running.
  */
 function withReplicas(draft: AdoptionDraft, service: Service, allTasks: readonly FoundTask[]): Service {
   const { mode, idleReplicas, stopped, ...rest } = service;

@@ -11,7 +11,10 @@ import type { AdoptionDraft } from "./draft.ts";
 import { declaredVolumeName } from "./reconstruct-container.ts";
 import type { FoundTask } from "./reports.ts";
 
-/** `tasks` are all running tasks of the service. */
+/**
+ * Creates any missing records for the volumes that a service's running tasks mount, and records which nodes hold their
+ * data.
+ */
 export function adoptVolumes(draft: AdoptionDraft, service: Service, tasks: readonly FoundTask[]): void {
   const usageByVolume = new Map<
     string,
@@ -27,9 +30,9 @@ export function adoptVolumes(draft: AdoptionDraft, service: Service, tasks: read
       usageByVolume.set(volume.name, usage);
       usage.nodeIds.add(node.id);
     }
-  for (const { assignment: work, slot, nodeIds } of usageByVolume.values()) {
-    const volume = volumeNamed(draft, work.name);
-    const record = volume ?? newVolume(draft, service, work, service.mode.kind === "replicated" ? slot : 0);
+  for (const { assignment, slot, nodeIds } of usageByVolume.values()) {
+    const volume = volumeNamed(draft, assignment.name);
+    const record = volume ?? newVolume(draft, service, assignment, service.mode.kind === "replicated" ? slot : 0);
     if (isPinnedVolume(record)) pinVolume(draft, record, nodeIds, service.mode.kind === "global");
   }
 }

@@ -1,5 +1,6 @@
-// Puts all volumes of a restored state on hold until the nodes have reported their data, because any volume may have
-// moved since the backup. Also ends the volume work that was in progress at the time of the backup. Pure.
+// After the coordinator is restored from a backup, blocks new tasks on all volumes until the nodes have reported their
+// data, because any volume may have moved since the backup. Also cancels the volume operations that were in progress at
+// the time of the backup. Pure.
 
 import { clusterOf } from "../facts/nodes.ts";
 import type { Change } from "../model/records.ts";

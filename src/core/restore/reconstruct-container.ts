@@ -41,7 +41,7 @@ function reconstructText(
   read: (container: ContainerSpec) => string | undefined,
   base: ContainerSpec | undefined,
 ): string {
-  const actualValues = tasks.map(({ assignment: work, values }) => ({ text: read(work.container) ?? "", values }));
+  const actualValues = tasks.map(({ assignment, values }) => ({ text: read(assignment.container) ?? "", values }));
   const [{ values }] = tasks;
   const firstText = actualValues[0]?.text ?? "";
   const withPlaceholders = PLACEHOLDERS.map((placeholder) => {

@@ -40,17 +40,17 @@ export type FoundVersion = {
 
 export function reconstructSpec(foundVersion: FoundVersion): ServiceSpec {
   const { tasks, mode, base, ingress, routes } = foundVersion;
-  const [{ assignment: work }] = tasks;
+  const [{ assignment }] = tasks;
   const ingressField = ingress === undefined ? {} : { ingress: ingress.routes };
-  const imageCheckField = work.imageCheck === undefined ? {} : { imageCheck: work.imageCheck };
+  const imageCheckField = assignment.imageCheck === undefined ? {} : { imageCheck: assignment.imageCheck };
   const template = reconstructTemplate(foundVersion);
   if (base !== undefined) return { ...base, ...imageCheckField, ...ingressField, template };
   return {
-    name: work.serviceName,
-    ...(work.stack === undefined ? {} : { stack: work.stack }),
+    name: assignment.serviceName,
+    ...(assignment.stack === undefined ? {} : { stack: assignment.stack }),
     labels: {},
     mode,
-    ...(work.isJob ? { job: ADOPTED_JOB_DEFAULTS } : {}),
+    ...(assignment.isJob ? { job: ADOPTED_JOB_DEFAULTS } : {}),
     template,
     ...imageCheckField,
     ...endpointSpecOf(routes),
@@ -61,9 +61,9 @@ export function reconstructSpec(foundVersion: FoundVersion): ServiceSpec {
 }
 
 function reconstructTemplate({ tasks, nodeIds, base: spec, routes }: FoundVersion): TaskTemplate {
-  const [{ assignment: work }] = tasks;
+  const [{ assignment }] = tasks;
   const base = spec?.template;
-  const { resources, restart, health, settleMs, leaseMs } = work;
+  const { resources, restart, health, settleMs, leaseMs } = assignment;
   const currentNodesConstraint = {
     attribute: "node.id",
     operator: "in",
@@ -71,12 +71,15 @@ function reconstructTemplate({ tasks, nodeIds, base: spec, routes }: FoundVersio
   } as const;
   const placement = base?.placement ?? { spreadOver: [], maxPerNode: 0, platforms: [], constraints: [] };
   return {
-    container: withoutResourceVariables(work, reconstructContainer(tasks, base?.container)),
+    container: withoutResourceVariables(assignment, reconstructContainer(tasks, base?.container)),
     resources,
     placement: { ...placement, constraints: [...placement.constraints, currentNodesConstraint] },
     restart,
     health,
-    ports: routes === undefined ? (base?.ports ?? hostPortsOf(work)) : [...portsOf(routes), ...hostPortsOf(work)],
+    ports:
+      routes === undefined
+        ? (base?.ports ?? hostPortsOf(assignment))
+        : [...portsOf(routes), ...hostPortsOf(assignment)],
     networks: routes?.networks ?? base?.networks ?? [],
     settleMs,
     ...(leaseMs === undefined ? { onLeaseLost: "keep" } : { onLeaseLost: "stop", leaseMs }),

@@ -1,5 +1,5 @@
-// Builds the sections of the routes (the network configuration sent to nodes) for the ingress proxy: ingress routes of
-// services, certificates and ACME challenges. Pure.
+// Builds the ingress proxy's part of the network configuration that is sent to nodes: the HTTP routes of services, the
+// certificates and the ACME challenges. Pure.
 
 import type { ServiceId } from "../model/ids.ts";
 import type { Certificate } from "../model/certificate.ts";

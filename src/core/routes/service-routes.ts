@@ -112,8 +112,8 @@ function namedPortsOf(ports: readonly PortSpec[]): ServiceRoutes["namedPorts"] {
 }
 
 /**
- * Resolves the allowed callers to service IDs. A caller that does not exist is left out until it is created. One-off
- * containers count as their service.
+ * Resolves the allowed callers to service IDs. A caller that does not exist is left out until it is created. Containers
+ * started with `davit run` get the same access as the service that they were copied from.
  */
 function policyRulesOf(state: State, policy: readonly AllowedCaller[]): readonly PolicyRule[] {
   const byName = new Map([...state.service.values()].map((service) => [service.name, service.id]));

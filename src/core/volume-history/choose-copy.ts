@@ -1,6 +1,7 @@
-// Decides which copy of a volume's data is current, by comparing the histories on the nodes with the volume's pin.
-// Normally the pin is right, and the histories only reveal a conflict. After a restore of the coordinator the pin may be
-// out of date, so the histories decide. Pure.
+// Decides which node has the current data of a volume. It compares the volume's pin (the coordinator's record of where
+// the data is) with the history that each node stores with its copy. A history lists generations: a new one begins at
+// each move, promotion or import. Normally the pin is right, and the histories can only reveal a conflict. After the
+// coordinator was restored from a backup, the pin may be out of date, so the histories decide. Pure.
 
 import { includesGeneration, type Lineage, lineagesOf, mayUseData } from "../model/data-history.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -24,8 +25,8 @@ export function reportedLineages(copies: readonly DataCopy[]): readonly Lineage[
 }
 
 /**
- * Checks a pin that the coordinator has kept without a gap. A pin without a lineage is new, or davit 0.2.0 wrote it. Its
- * data then supersedes whatever the histories say, because 0.2.0 does not update them.
+ * Checks a pin that is known to be up to date. If it has no lineage (list of generations), it is new or davit 0.2.0
+ * wrote it. The pinned data is then current whatever the histories say, because 0.2.0 does not update them.
  */
 export function confirmPin(
   { nodeIds: [nodeId], staleNodeIds = [], lineage }: VolumePin,
@@ -37,15 +38,15 @@ export function confirmPin(
   const isKnown = ({ generation }: Lineage): boolean => includesGeneration(lineage, generation);
   const isUnknownToCurrent = (other: Lineage): boolean =>
     !isKnown(other) && !includesGeneration(current.history?.lineage, other.generation);
-  // The nodes in `staleNodeIds` have data that a user or a move gave up, unless their history proves that it is newer.
-  const rivals = copies.filter((copy) =>
+  // Data on the nodes in `staleNodeIds` is no conflict, unless its history proves that it is newer.
+  const conflictingCopies = copies.filter((copy) =>
     reportedLineages([copy])
       .filter(isUnknownToCurrent)
       .some((other) => !staleNodeIds.includes(copy.nodeId) || other.supersedes.includes(lineage.generation)),
   );
   const isRefused = current.history !== undefined && !mayUseData(current.history, lineage);
-  if (isRefused || rivals.length > 0)
-    return { kind: "diverged", nodeIds: [...new Set([current, ...rivals].map((copy) => copy.nodeId))] };
+  if (isRefused || conflictingCopies.length > 0)
+    return { kind: "diverged", nodeIds: [...new Set([current, ...conflictingCopies].map((copy) => copy.nodeId))] };
   return reportedLineages(copies).every(isKnown) ? UNCHANGED : { kind: "use", nodeId: current.nodeId };
 }
 
@@ -55,22 +56,22 @@ export function confirmPin(
  */
 export function findNewest(pin: VolumePin, copies: readonly DataCopy[], busyNodeIds: readonly NodeId[]): Choice {
   const lineages = [...reportedLineages(copies), ...(pin.lineage === undefined ? [] : [pin.lineage])];
-  const heads = new Set(
+  const newestGenerations = new Set(
     lineages
       .map(({ generation }) => generation)
       .filter((generation) => !lineages.some(({ supersedes }) => supersedes.includes(generation))),
   );
-  const isPinCurrent = heads.size === 0 || heads.has(pin.lineage?.generation ?? "");
+  const isPinCurrent = newestGenerations.size === 0 || newestGenerations.has(pin.lineage?.generation ?? "");
   const candidates = new Set(isPinCurrent ? pin.nodeIds : []);
   for (const { nodeId, history } of copies) {
     const isBusy = busyNodeIds.includes(nodeId);
-    // Data without a history that the pin does not list was delivered by davit 0.2.0 after the backup.
+    // If data has no history and the pin does not list it, davit 0.2.0 copied it there after the backup was made.
     const isUnlisted = ![...pin.nodeIds, ...(pin.staleNodeIds ?? [])].includes(nodeId) && busyNodeIds.length === 0;
     const isPinnedByOldVersion = pin.lineage === undefined && pin.nodeIds.includes(nodeId);
     const isCandidate =
       history === undefined
         ? isBusy || isUnlisted || isPinnedByOldVersion
-        : history.role === "primary" && (isBusy || heads.has(history.lineage.generation));
+        : history.role === "primary" && (isBusy || newestGenerations.has(history.lineage.generation));
     if (isCandidate) candidates.add(nodeId);
   }
   const nodeIds = [...candidates].sort();
@@ -79,8 +80,8 @@ export function findNewest(pin: VolumePin, copies: readonly DataCopy[], busyNode
   const chosen = copies.find((copy) => copy.nodeId === nodeId);
   const isCovered = (head: string): boolean =>
     head === chosen?.history?.lineage.generation || (isPinCurrent && head === pin.lineage?.generation);
-  const missingHeads = [...heads].filter((head) => !isCovered(head));
-  if (missingHeads.length > 0) return { kind: "missing", nodes: recordedNodesOf(copies, missingHeads) };
+  const missingGenerations = [...newestGenerations].filter((head) => !isCovered(head));
+  if (missingGenerations.length > 0) return { kind: "missing", nodes: recordedNodesOf(copies, missingGenerations) };
   return chosen === undefined ? UNCHANGED : { kind: "use", nodeId: chosen.nodeId };
 }
 

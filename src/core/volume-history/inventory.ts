@@ -1,4 +1,4 @@
-// Defines the inventories in which nodes list their volumes, and tells when an inventory is out of date. Pure.
+// Defines inventories, the lists of volumes that nodes report, and detects when an inventory is out of date. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import type { State } from "../model/world.ts";
@@ -27,8 +27,8 @@ export function isAbsent(inventories: Inventories, nodeId: NodeId, name: string)
 }
 
 /**
- * Returns a key for each node that changes whenever the state shows that the node's volumes may have changed. An
- * inventory is valid only while the key is the same as when it was requested.
+ * Returns a cache key for each node's inventory. The key changes whenever the cluster state suggests that the node's
+ * volumes have changed, and the inventory must then be requested again.
  */
 export function inventoryKeys(state: State): ReadonlyMap<NodeId, string> {
   const parts = new Map<NodeId, string[]>();

@@ -1,12 +1,13 @@
-// Finds the histories on nodes that do not yet record the coordinator's decisions, such as that a move has superseded
-// the data on its source node. Pure.
+// Each copy of a volume has a history file on its node, with the copy's role: primary, replica or stale. This file
+// finds the roles that nodes still have to record. After a move, for example, the copy on the source node must become
+// stale. Pure.
 
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { isMountedGlobally } from "../commands/volumes/volume-users.ts";
 import { hasHistory, volumeHold } from "../facts/volume-holds.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import { transferOf } from "../facts/volume-transfers.ts";
-import { includesGeneration, isNewChoice } from "../model/data-history.ts";
+import { includesGeneration, isNewGeneration } from "../model/data-history.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
@@ -32,11 +33,11 @@ function pendingRole(
   const { lineage, nodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
   if (stored === undefined || stored.isMounted === true || lineage === undefined || !hasHistory(volume))
     return undefined;
-  const isInFlux = volumeHold(state, volume) !== undefined || transferOf(state, volume.id) !== undefined;
-  if (isInFlux || isMountedGlobally(state, volume)) return undefined;
+  const isBusy = volumeHold(state, volume) !== undefined || transferOf(state, volume.id) !== undefined;
+  if (isBusy || isMountedGlobally(state, volume)) return undefined;
   const { history } = stored;
   if (nodeIds.includes(nodeId))
-    return history === undefined || isNewChoice(history, lineage) ? { role: "primary", lineage } : undefined;
+    return history === undefined || isNewGeneration(history, lineage) ? { role: "primary", lineage } : undefined;
   if (!staleNodeIds.includes(nodeId)) return undefined;
   const [primaryNodeId] = nodeIds;
   const replica = volumeReplicaOf(state, volume.id);

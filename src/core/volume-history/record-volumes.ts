@@ -1,5 +1,5 @@
 // Creates records for data that nodes report and the coordinator does not know: volumes that are newer than a restored
-// backup, and data that an activation has set aside. Pure.
+// backup, and old data that a node kept when a volume's data was replaced. Pure.
 
 import { recordReplacedData } from "../commands/volumes/replaced-data.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
@@ -18,7 +18,10 @@ function isReplacedData({ name, history }: StoredVolume): boolean {
   return history !== undefined && history.volume !== name;
 }
 
-/** Records this cluster's unknown volumes on these nodes, without an owner. The stack that declares one takes it over. */
+/**
+ * Records the volumes on these nodes that belong to this cluster but have no record. They have no stack until a
+ * deployment declares them.
+ */
 export function recordUnknownVolumes(review: Review, nodes: readonly Node[]): readonly Volume[] {
   const { state, inventories, changeSet, nowMs, newId } = review;
   const volumesByName = new Map([...state.volume.values()].map((volume) => [volume.name, volume]));
@@ -37,8 +40,11 @@ export function recordUnknownVolumes(review: Review, nodes: readonly Node[]): re
     if (!isOwn || isKnown || isMounted === true || isReplacedData(stored)) continue;
     // An image's volume belongs to one task. With a record, it would count as unused and could be pruned.
     if (name.startsWith(IMAGE_VOLUME_PREFIX)) continue;
-    const [, of, slot] = PER_REPLICA_NAME.exec(name) ?? [];
-    const template = of === undefined ? undefined : (volumesByName.get(of) ?? create(of, { perReplica: true }));
+    const [, templateName, slot] = PER_REPLICA_NAME.exec(name) ?? [];
+    const template =
+      templateName === undefined
+        ? undefined
+        : (volumesByName.get(templateName) ?? create(templateName, { perReplica: true }));
     created.push(
       create(
         name,

@@ -1,5 +1,5 @@
-// Brings the coordinator's records of volumes in line with what the nodes report. After a restore of the coordinator,
-// all volumes stay on hold until every node has answered or is confirmed dead. Pure.
+// Updates the coordinator's volume records from the inventories (volume lists) that nodes report. After a restore of
+// the coordinator, no new task may use a volume until every node has answered or is confirmed dead. Pure.
 
 import { ChangeSet } from "../commands/change-set.ts";
 import type { CommandContext, CommandOutcome } from "../commands/command.ts";
@@ -70,7 +70,10 @@ export function lostReplicaVolumes(
   return hasEmptyVolumes === true || missing.length === names.length ? missing : [];
 }
 
-/** No container mounts a replica, so `docker volume prune --all` deletes it. It then counts as not made yet. */
+/**
+ * Marks a volume replica as not yet synced if its node no longer has it. That happens with `docker volume prune --all`,
+ * because no container mounts a replica.
+ */
 function reviewReplica({ state, inventories, changeSet }: Review, replica: VolumeReplica): void {
   const { id, volumeIds, nodeId, snapshotAtMs, stagedAtMs } = replica;
   if (snapshotAtMs === undefined || stagedAtMs !== undefined) return;

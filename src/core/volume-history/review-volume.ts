@@ -1,5 +1,5 @@
-// Updates the pin of one volume from the inventories of the nodes: where its current data is, which nodes have stale
-// data, and whether it is gone or in conflict. Pure.
+// Updates a volume's pin from the inventories (volume lists) that nodes report. The pin records which node has the
+// current data, which nodes have stale data, and whether the data is missing or its copies conflict. Pure.
 
 import type { ChangeSet } from "../commands/change-set.ts";
 import { putPin, repin } from "../commands/volumes/node-data.ts";
@@ -33,7 +33,7 @@ export type Review = {
 export function reviewVolume(review: Review, volume: Volume, isAfterRestore: boolean): void {
   const { state, inventories, changeSet } = review;
   const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
-  // Data that waits for its deletion may be that of an earlier volume with this name.
+  // Ignore copies whose deletion is pending: they may belong to an earlier volume with the same name.
   const deletions = state.volumeDeletion.get(volume.name)?.targets ?? [];
   const copies = copiesOf(inventories, volume.name).filter(
     ({ nodeId }) => !deletions.some((deletion) => deletion.nodeId === nodeId),
@@ -48,14 +48,17 @@ export function reviewVolume(review: Review, volume: Volume, isAfterRestore: boo
     next = applyChoice(review, volume, pin, copies, { kind: "missing", nodes: unknownHosts });
   else if (isPinSuspect) next = afterRestore(review, volume, pin, copies);
   else if (pin.nodeIds.length <= 1) {
-    // Only a user ends a conflict between copies.
+    // A conflict between copies stays until a user resolves it.
     const choice = pin.conflict === undefined ? confirmPin(pin, copies) : ({ kind: "unchanged" } as const);
     next = withReportedCopies(review, volume, applyChoice(review, volume, pin, copies, choice), copies);
   }
   if (!deepEqual(putPin(next), putPin(pin))) changeSet.change(putPin(next));
 }
 
-/** Whether the scheduler has placed a new volume on a replica or on stale data that `volume rm --keep-data` left. */
+/**
+ * Whether a new volume was placed on a node that still has a replica or stale data under the same name, left by `volume
+ * rm --keep-data`.
+ */
 function isPlacedOnLeftover(
   { nodeIds, lineage, createdOnNodeIds, hasReplacedData, conflict }: VolumePin,
   copies: readonly DataCopy[],
@@ -90,11 +93,14 @@ function afterRestore(review: Review, volume: Volume, pin: VolumePin, allCopies:
     ({ id, confirmedDeadAtMs }) => confirmedDeadAtMs === undefined && !inventories.has(id),
   );
   if (isAwaitingAnswer) return pin;
-  // A node that has not answered may have newer data than the pin says. It is listed again when it answers.
-  const old = (pin.staleNodeIds ?? []).filter((nodeId) => inventories.has(nodeId) || !state.node.has(nodeId));
+  // Do not call the data of a silent node stale: it may be newer than the pin says. It is classified when the node
+  // answers.
+  const answeredStaleNodeIds = (pin.staleNodeIds ?? []).filter(
+    (nodeId) => inventories.has(nodeId) || !state.node.has(nodeId),
+  );
   const choice: Choice =
     awaitsUnknownNode && newest.kind !== "missing" ? { kind: "missing", nodes: unknownNodes } : newest;
-  const next = applyChoice(review, volume, { ...pin, staleNodeIds: old }, copies, choice);
+  const next = applyChoice(review, volume, { ...pin, staleNodeIds: answeredStaleNodeIds }, copies, choice);
   if (choice.kind !== "use" && choice.kind !== "unchanged") return withReportedCopies(review, volume, next, copies);
   relocateReplica(review, volume, next, copies);
   return withReportedCopies(review, volume, withoutConflict(next), copies);
@@ -135,7 +141,10 @@ function applyChoice(
   return { ...pin, conflict: { kind: choice.kind, nodes, lineages } };
 }
 
-/** Points the replica record at the node that really has a replica of the current data, or removes the record. */
+/**
+ * Updates the replica record to name the node that has a replica of the current data. Deletes the record if it is no
+ * longer valid.
+ */
 function relocateReplica(
   { state, inventories, changeSet }: Review,
   volume: Volume,
@@ -165,7 +174,10 @@ function relocateReplica(
   if (isUsedOtherwise || !inventories.has(record.nodeId)) changeSet.change({ op: "delete", kind: "volumeReplica", id });
 }
 
-/** Lists the reported copies that are not the current data as stale, and drops those that are gone. */
+/**
+ * Adds the reported copies that are outdated to the pin's stale nodes, and removes the nodes whose copy no longer
+ * exists.
+ */
 function withReportedCopies(
   { state, inventories }: Review,
   { name }: Volume,
@@ -179,9 +191,9 @@ function withReportedCopies(
       : pin.conflict !== undefined || includesGeneration(pin.lineage, history.lineage.generation),
   );
   const listed = (pin.staleNodeIds ?? []).filter((nodeId) => !isAbsent(inventories, nodeId, name));
-  const old = [...new Set([...listed, ...superseded.map(({ nodeId }) => nodeId)])];
+  const allStaleNodeIds = [...new Set([...listed, ...superseded.map(({ nodeId }) => nodeId)])];
   const replicaNodeId = volumeReplicaOf(state, pin.id)?.nodeId;
-  const times = [...old, ...(pin.conflict === undefined ? [] : pin.nodeIds)].flatMap((nodeId) => {
+  const times = [...allStaleNodeIds, ...(pin.conflict === undefined ? [] : pin.nodeIds)].flatMap((nodeId) => {
     const copy = copies.find((other) => other.nodeId === nodeId);
     const usedAtMs = copy?.history?.usedAtMs ?? copy?.modifiedAtMs ?? previousTimes[nodeId];
     return usedAtMs === undefined || nodeId === replicaNodeId ? [] : [[nodeId, usedAtMs] as const];
@@ -191,7 +203,7 @@ function withReportedCopies(
     nodeId !== undefined && (inventories.has(nodeId) ? isAbsent(inventories, nodeId, name) : wasMissing === true);
   return {
     ...pin,
-    staleNodeIds: old,
+    staleNodeIds: allStaleNodeIds,
     ...(times.length === 0 ? {} : { staleUsedAtMs: Object.fromEntries(times) }),
     ...(isMissing ? { isMissing } : {}),
   };

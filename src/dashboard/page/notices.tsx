@@ -131,8 +131,8 @@ function RemedyButton({ remedy, service }: { readonly remedy: Remedy; readonly s
 }
 
 /**
- * Returns the rollout's progress as `done` slots out of a total (`of`). If the coordinator has not reported any
- * progress yet, the healthy new tasks are counted instead.
+ * Returns the rollout's progress: `done` is the number of updated replicas, and `of` is the total. If the coordinator
+ * has not reported any progress yet, the healthy new tasks are counted instead.
  */
 function progressOf({ services, tasksByService }: Cluster, rollout: RolloutView): RolloutView["progress"] {
   const { serviceId, progress, fromVersion, toVersion } = rollout;

@@ -79,7 +79,10 @@ export function TaskTable({
   );
 }
 
-/** Marks the version as old or new during an update, when two tasks have the same name. */
+/**
+ * Formats the task's version. During an update it is marked as old or new, because two tasks can then have the same
+ * name.
+ */
 function describeVersion({ serviceId, specVersion }: TaskView): string {
   const rollout = clusterStore.value?.rollouts.get(serviceId);
   if (rollout?.isUnderWay !== true || rollout.fromVersion === rollout.toVersion) return String(specVersion);

@@ -89,7 +89,10 @@ function checkMachine(facts: HostFacts): readonly Finding[] {
   return blocker("architecture", `${facts.machine} is not supported`, "use a 64-bit host: x86_64 or aarch64");
 }
 
-/** The binary's JavaScript runtime dies of SIGILL without SSE4.2, which QEMU's default processor models lack. */
+/**
+ * Checks for SSE4.2. Without it, the binary's JavaScript runtime crashes with SIGILL. QEMU's default CPU models lack
+ * it.
+ */
 function checkProcessor({ cpuFlags }: HostFacts): readonly Finding[] {
   if (cpuFlags.length === 0 || cpuFlags.includes("sse4_2")) return [];
   return blocker(

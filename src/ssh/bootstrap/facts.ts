@@ -3,7 +3,7 @@
 
 import { DavitError } from "../../core/model/errors.ts";
 
-/** The script prints whole seconds, and the middle of that second counts as the host's time. */
+/** The maximum error of the host's time. The script prints whole seconds, so half a second is added to that value. */
 export const CLOCK_ERROR_MS = 500;
 
 export type FeatureSupport = "yes" | "no" | "unknown";

@@ -11,8 +11,9 @@ import authorizeKeyScript from "../scripts/authorize-jump-key.sh" with { type: "
 export type PinnedHop = SshTarget & { readonly hostKey: string };
 
 /**
- * Returns the authorized_keys line for a jump host. Whatever command the key requests, sshd runs one that deletes this
- * line. So `davit node rm` can take the key away without the user's login.
+ * Returns the authorized_keys line for a jump host. The line has a forced command that deletes the line itself, so
+ * running any command with this key revokes it. That lets `davit node rm` remove the key without the user's login. Port
+ * forwarding runs no command.
  */
 export function jumpKeyLine(publicKey: string): string {
   const [type = "", key = ""] = publicKey.trim().split(/\s+/);

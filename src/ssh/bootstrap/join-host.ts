@@ -204,7 +204,10 @@ function preflightStep(
   });
 }
 
-/** A node that has just rebooted looks like a clone until its old connection times out. It must keep its identity. */
+/**
+ * Throws unless the host really is a clone, which means that the original node is still connected. A node that has just
+ * rebooted looks like a clone until its old connection times out, and must not be given a new identity.
+ */
 async function confirmClone({ connected, request }: JoinInput, facts: HostFacts): Promise<void> {
   const node = parseNodeFile(facts.installed.node);
   if (node !== undefined && (await connected?.isAlive(node.nodeId)) === true) return;
@@ -217,7 +220,10 @@ async function confirmClone({ connected, request }: JoinInput, facts: HostFacts)
   );
 }
 
-/** Replaces a loopback address with the host's own address. Behind a jump host, loopback means the jump host. */
+/**
+ * Replaces a loopback address with the host's own address. A loopback address behind a jump host is kept, because it
+ * refers to the jump host.
+ */
 async function addressStep(
   steps: StepRunner,
   input: JoinInput,

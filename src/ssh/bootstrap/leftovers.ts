@@ -36,8 +36,8 @@ export function formerIdOf({ installed }: HostFacts, { clusterId, removed }: Mem
 }
 
 /**
- * Returns the name of the node that the host is a clone of, or undefined. The host has the files of a node that is
- * connected, but that connection does not end on this host.
+ * Returns the name of the node that the host was cloned from, or undefined. A host is a clone if it has the identity of
+ * a connected node, but the coordinator is not connected to this host.
  */
 export function originalOf({ installed }: HostFacts, { members, connected }: Membership): string | undefined {
   const node = parseNodeFile(installed.node);

@@ -1,4 +1,5 @@
-// Gives scripts/gather-facts.sh the names and paths that it looks for on a host.
+// Builds the preflight script, which collects facts about a host before it joins. Fills scripts/gather-facts.sh with
+// the names and paths to check.
 
 import {
   AGENT_BINARY,

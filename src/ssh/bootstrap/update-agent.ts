@@ -51,7 +51,7 @@ export async function updateAgent(
     ensureDependencies(shell, facts, reportProgress),
   );
   const changedFiles = await steps.run("files", "write the agent's files", () => ensureCommonFiles(shell));
-  // The key's line names one of those files, so it is written after them.
+  // The authorized_keys line refers to one of the files written above, so this step comes after them.
   await steps.run("access", "allow logins with the cluster's key", () => ensureAccess(shell, facts, input.clusterKey));
   const wasUploaded = await steps.run("agent", "upload the agent", (reportProgress) =>
     ensureBinary(shell, facts.installed.binarySha256, binary, { reportProgress, nowMs: input.nowMs }),
@@ -62,7 +62,10 @@ export async function updateAgent(
   return { isRestarted, sha256: binary.sha256 };
 }
 
-/** A node that worked without rsync is upgraded even if it cannot get it, for example without a package mirror. */
+/**
+ * Installs the agent's missing dependencies. If only rsync is missing and cannot be installed (for example without a
+ * package mirror), the upgrade continues with a warning, because the node has worked without it so far.
+ */
 export async function ensureDependencies(
   shell: HostCommands,
   facts: HostFacts,

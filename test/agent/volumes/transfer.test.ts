@@ -232,7 +232,7 @@ test("a copy stops before it fills the disk if the data grows after the check", 
 });
 
 describe("an export", () => {
-  test("and an import keep holes, attributes, and ACLs by number", async () => {
+  test("exporting and importing a volume preserves sparse files, extended attributes, and the numeric IDs in ACLs", async () => {
     fill();
     write("truncate -s 50M sparse");
     const archive = Buffer.concat(await Array.fromAsync(volumes.read(from.node, VOLUME)));

@@ -69,7 +69,7 @@ test("an empty volume does not delete its full replica", async () => {
   expect(node.writesOf("data.replaced-op")).toEqual(["a"]);
 });
 
-test("a copy never replaces newer data, data in use, or data that is not davit's", async () => {
+test("a node refuses to overwrite a volume that has newer data, is in use, or was not created by davit", async () => {
   const [newer, used, foreign] = [newNode(), newNode(), newNode()];
   newer.put("data", ["newer"]);
   await admit(newer, SECOND);

@@ -272,7 +272,7 @@ test("a new repository inside its volume or in memory is refused, and an existin
 
 const withPassword = (bytes: string): BackupTarget => ({ ...place, secrets: { RESTIC_PASSWORD: btoa(bytes) } });
 
-test("the password of a new repository has no line break and no byte order mark, and must not be empty", async () => {
+test("davit strips line breaks and byte order marks from the password of a new restic repository, and refuses an empty one", async () => {
   await restic.create(withPassword("\u00EF\u00BB\u00BFpw1\r\n"), []);
   expect(host.sh("od -An -c password")).toBe("p   w   1");
   await expect(restic.snapshots(withPassword("\r\n"))).rejects.toThrow("RESTIC_PASSWORD is empty");

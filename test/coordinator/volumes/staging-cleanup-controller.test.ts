@@ -19,7 +19,7 @@ test("a staging volume that no operation owns is listed while its node is down o
   const names = new Set([owned, leftover]);
   let failures = 1;
   const controller = new StagingCleanupController(context, {
-    hasOperations: () => true,
+    supportsVolumeOperations: () => true,
     hosts: {
       listStaging: async (node) => (node.id === shop.other ? [...names] : []),
       removeStaging: async (_node, name) =>
@@ -55,7 +55,7 @@ test("the staging volume of a restore that fails within a second is deleted", as
   const [{ id } = expect.fail("no volume")] = shop.world.state.volume.values();
   const names = new Set<string>();
   const controller = new StagingCleanupController(context, {
-    hasOperations: () => true,
+    supportsVolumeOperations: () => true,
     hosts: {
       listStaging: async (node) => (node.id === shop.other ? [...names] : []),
       removeStaging: async (_node, name) => names.delete(name),

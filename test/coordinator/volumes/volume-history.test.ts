@@ -6,7 +6,7 @@ import { removeService } from "../../../src/core/commands/services.ts";
 import { confirmDead, confirmUnknownHostDead, updateNode } from "../../../src/core/commands/nodes.ts";
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
 import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
-import { stageOfBackup } from "../../../src/core/commands/volumes/due-backups.ts";
+import { backupReadiness } from "../../../src/core/commands/volumes/due-backups.ts";
 import { forgetData, removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
 import { clusterOf } from "../../../src/core/facts/nodes.ts";
 import { emptyVolumeRefusal } from "../../../src/core/facts/volume-backups.ts";
@@ -355,7 +355,7 @@ test("a restore cancels the volume work of the backup, and backups wait while a 
   await cluster.restore(backup);
   const { state } = cluster.shop.world;
   expect([state.volumeTransfer.size, state.volumeBackup.get(id)]).toEqual([0, { id }]);
-  expect(stageOfBackup(cluster.worldOf(state), { id }, { ...run, kind: "backup" })).toEqual({
+  expect(backupReadiness(cluster.worldOf(state), { id }, { ...run, kind: "backup" })).toEqual({
     kind: "wait",
     reason: "the coordinator was restored, and n2 may have newer data",
   });

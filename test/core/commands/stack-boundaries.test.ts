@@ -4,7 +4,7 @@
 import { describe, expect, test } from "vitest";
 import type { Command } from "../../../src/core/commands/command.ts";
 import { type DeployResult, deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { repositoryStage } from "../../../src/core/commands/volumes/due-backups.ts";
+import { repositoryReadiness } from "../../../src/core/commands/volumes/due-backups.ts";
 import { putSecret } from "../../../src/core/commands/secrets.ts";
 import { restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
@@ -198,7 +198,7 @@ describe("removal of a volume's backup and replica settings", () => {
     const worldOf = () => cluster.world.world();
     cluster.run(restoreVolume({ ref: "shop_data", snapshot: "latest", worldOf, isConnected: () => true }));
     const record = cluster.state.volumeBackup.get(cluster.volume("shop_data").id) ?? expect.fail("no backups");
-    expect(repositoryStage(worldOf(), record, cluster.node, "read")).toMatchObject({
+    expect(repositoryReadiness(worldOf(), record, cluster.node, "read")).toMatchObject({
       repository: { node: "n1" },
       volume: { backup: { password: "old_password" } },
     });

@@ -80,7 +80,7 @@ describe("wall clock steps", () => {
     expect([machine.world.plan(), machine.recordClocks()]).toEqual([[], 0]);
   });
 
-  test("normally elapsed time and small wall clock corrections are not treated as a clock jump", () => {
+  test("neither the ordinary passing of time nor a small correction of the wall clock counts as a clock jump", () => {
     const machine = withHealthyCanary(60_000);
     const before = machine.world.state.rollout.get("web");
     machine.world.nowMs += 10_000;

@@ -131,7 +131,7 @@ export class NetworkChecks extends BaseObserver {
     if (host.dropsMeshInput) return undefined;
     if (!network.isOpen([owner.address, host.address, owner.address]) || !isAwake(owner)) return undefined;
     // A restarted agent reports nothing until its engine responds, so it counts as silent.
-    if (owner.core?.ready === undefined) return SILENT_INTERVALS * peerIntervalMs;
+    if (owner.core?.readyTaskIds === undefined) return SILENT_INTERVALS * peerIntervalMs;
     const status = [...(owner.core?.runs.all.values() ?? [])].find((run) => run.status.id === taskId)?.status;
     const isKnown =
       status !== undefined && status.state !== "running" && owner.core?.assignments.position !== undefined;

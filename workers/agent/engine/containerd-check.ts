@@ -1,6 +1,6 @@
-// Detects a containerd that hangs or stays stopped. Docker then still answers its ping, but it cannot start or stop
-// containers and does not notice that they exit. If the socket is unknown or cannot be used for another reason, the
-// check passes, because a false outage would move the node's tasks.
+// Detects a containerd that hangs or stays stopped. Docker then still answers pings, but cannot start or stop
+// containers and does not notice when they exit. If containerd's socket is unknown or unusable for another reason, the
+// check passes, because falsely reporting an outage would move the node's tasks to other nodes.
 
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
@@ -17,7 +17,7 @@ const HTTP2_GREETING = Buffer.concat([
   Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0]),
 ]);
 
-type Greeting = "stopped" | "passed";
+type ProbeResult = "stopped" | "passed";
 
 export class ContainerdCheck {
   readonly #dockerSocketPath: string;
@@ -26,8 +26,11 @@ export class ContainerdCheck {
    * Unanswered connections by socket path, which later checks reuse. New connections would fill the listen queue of a
    * hung containerd, and the resulting connection error would count as a passed check.
    */
-  readonly #unanswered = new Map<string, Promise<Greeting>>();
-  /** When the socket was first found without a listener (monotonic clock). Undefined while it has one. */
+  readonly #unanswered = new Map<string, Promise<ProbeResult>>();
+  /**
+   * The time (monotonic clock) since which nothing has been listening on containerd's socket. Undefined while
+   * containerd listens.
+   */
   #stoppedSinceMs: number | undefined;
 
   constructor(dockerSocketPath: string, timeoutMs: number) {
@@ -39,9 +42,9 @@ export class ContainerdCheck {
   async run(): Promise<void> {
     const socketPath = await findContainerdSocket(this.#dockerSocketPath);
     if (socketPath === undefined) return;
-    const answer = this.#unanswered.get(socketPath) ?? greet(socketPath).finally(() => this.#forget(socketPath));
+    const answer = this.#unanswered.get(socketPath) ?? probeSocket(socketPath).finally(() => this.#forget(socketPath));
     this.#unanswered.set(socketPath, answer);
-    const greeting = await new Promise<Greeting>((resolve, reject) => {
+    const probeResult = await new Promise<ProbeResult>((resolve, reject) => {
       // The error kind is not "timeout", because users would then see a generic Docker timeout instead of this message.
       const fail = (): void =>
         reject(
@@ -53,7 +56,7 @@ export class ContainerdCheck {
       const timer = setTimeout(fail, this.#timeoutMs);
       void answer.finally(() => clearTimeout(timer)).then(resolve);
     });
-    this.#stoppedSinceMs = greeting === "stopped" ? (this.#stoppedSinceMs ?? performance.now()) : undefined;
+    this.#stoppedSinceMs = probeResult === "stopped" ? (this.#stoppedSinceMs ?? performance.now()) : undefined;
     if (this.#stoppedSinceMs !== undefined && performance.now() - this.#stoppedSinceMs >= this.#timeoutMs)
       throw new EngineError("failed", "containerd is not running; run 'systemctl start containerd'");
   }
@@ -64,8 +67,9 @@ export class ContainerdCheck {
 }
 
 /**
- * Returns the `--containerd` option of the running Docker daemon, whose process ID is in docker.pid next to docker.sock.
- * Docker's `/info` is no alternative: it names the socket only in new versions, and itself waits for containerd.
+ * Returns the `--containerd` option of the running Docker daemon, whose process ID is in docker.pid next to
+ * docker.sock. Docker's `/info` cannot be used: only new versions include the socket path, and the call blocks if
+ * containerd hangs.
  */
 async function findContainerdSocket(dockerSocketPath: string): Promise<string | undefined> {
   const pid = await readOrEmpty(`${dockerSocketPath.replace(/\.sock$/, "")}.pid`);
@@ -85,7 +89,7 @@ function readOrEmpty(path: string): Promise<string> {
 }
 
 /** Resolves when the server sends something, or when the connection fails or closes. */
-function greet(socketPath: string): Promise<Greeting> {
+function probeSocket(socketPath: string): Promise<ProbeResult> {
   return new Promise((resolve) => {
     const socket = createConnection({ path: socketPath }, () => socket.write(HTTP2_GREETING));
     const finish = (): void => {

@@ -103,7 +103,7 @@ export function renderUpdateBody(
     Memory: positiveOrUndefined(memoryBytes),
     MemorySwap: memoryBytes > 0 ? (memorySwapBytes ?? memoryBytes * 2) : undefined,
     MemoryReservation: positiveOrUndefined(reservations.memoryBytes),
-    // Only the pids limit can be removed from an existing container.
+    // Docker cannot remove the other limits from an existing container, but -1 removes the pids limit.
     PidsLimit: pids > 0 ? pids : -1,
   });
 }

@@ -165,7 +165,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
       this.#http.json(`/containers/${id}`, { method: "DELETE", query: { force: "1" }, description }),
     );
     if (container === undefined) return;
-    // Docker refuses while the container of another attempt has the volume.
+    // Docker refuses to remove a volume that another container of the task still uses; that conflict is ignored.
     for (const name of await emptyImageVolumes(container as InspectJson))
       await ignoreNotFound(
         this.#http.json(`/volumes/${name}`, { method: "DELETE", description: `remove volume ${name}` }),
@@ -286,8 +286,8 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
   }
 
   /**
-   * A pull by digest sets no tag. With the tag, the node can run the image for a new service while the registry is
-   * down.
+   * Tags an image that was pulled by digest, which Docker leaves untagged. A new service can then find the image by its
+   * tag while the registry is down.
    */
   async #tagPulledImage(reference: string): Promise<void> {
     const { name, digest } = splitDigest(reference);

@@ -48,8 +48,8 @@ export async function startExec(
   const exited = waitForClose(socket).then(() => pollExitCode(http, execId, description));
   // Prevent an unhandled rejection: the caller may await `exited` only later.
   exited.catch(() => {});
-  // Resizing fails if the command has already exited. Other commands still work with a wrong size, so errors are
-  // ignored.
+  // Resizing fails if the command has already exited. A running command still works with a wrong terminal size, so
+  // errors are ignored.
   if (request.tty && request.cols !== undefined && request.rows !== undefined)
     await resize(request.cols, request.rows).catch(() => {});
   return {

@@ -16,7 +16,10 @@ export async function labelForContainers(run: HostCommand, configs: ConfigPaths)
   if (paths.length > 0) await chcon(run, "-R", "-t", "container_file_t", "-l", "s0", "--", ...paths);
 }
 
-/** The agent's binary is a function's entry point. Its folder gives it the label of a library, which cannot be one. */
+/**
+ * Labels the agent's binary as a program, because it is the entry point of serverless functions. The binary inherits a
+ * library label from its folder, and SELinux refuses such a file as an entry point.
+ */
 export async function labelAsProgram(run: HostCommand, path: string): Promise<void> {
   await chcon(run, "-t", "bin_t", "--", path);
 }

@@ -1,13 +1,16 @@
-// Shows a function each request as the client made it. The ingress terminates TLS and opens its own connection, so the
-// server sees an http: URL and the address of a node.
+// Gives a serverless function the client's original URL and address. The ingress terminates TLS and opens its own
+// connection, so the function's server would otherwise see an http: URL and the address of a node.
 
 import { isIP, isIPv4 } from "node:net";
 import { parseCidr } from "../../../src/core/model/subnets.ts";
 
-/** The server's own request for each request that was rebuilt. Bun's server methods accept only their own. */
+/** Maps each rebuilt request to the original one, because Bun's server methods accept only the original. */
 const serverRequests = new WeakMap<Request, Request>();
 
-/** Returns the request with the URL that the client used, which links and redirects need. Copies of it keep that URL. */
+/**
+ * Returns the request with the URL that the client used, which links and redirects need. A new Request is built, so
+ * that its clones have that URL too.
+ */
 export function withClientUrl(request: Request): Request {
   const { url, method, headers, signal } = request;
   if (headers.get("x-forwarded-proto") !== "https") return request;
@@ -22,8 +25,8 @@ export function serverRequestOf(request: Request): Request {
 }
 
 /**
- * Returns the client's address, given the other end of the connection. X-Forwarded-For counts only from a node, because
- * a client of a published port or another container could forge it. The ingress does not pass on the client's port.
+ * Returns the client's address. `peer` is the other end of the connection. X-Forwarded-For is trusted only if the peer
+ * is a node, because anyone else could forge it. The port is then 0, because the ingress does not forward it.
  */
 export function clientAddressOf(
   request: Request,
@@ -35,7 +38,7 @@ export function clientAddressOf(
   return { address, family: isIPv4(address) ? "IPv4" : "IPv6", port: 0 };
 }
 
-/** A node has an address in the pool's first /24, and the first address of its own /24. */
+/** Node addresses are those in the pool's first /24, and the first address (.1) of every other /24. */
 function isNodeAddress(address: string, addressPool: string | undefined): boolean {
   if (!addressPool || !isIPv4(address)) return false;
   const pool = parseCidr(addressPool);

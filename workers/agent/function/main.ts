@@ -9,8 +9,8 @@ import { Vitals } from "./vitals.ts";
 import { clientAddressOf, serverRequestOf } from "./client-request.ts";
 
 /**
- * Timeout for loading the bundle. It must be under one minute: after that, a task counts as ready even if it does not
- * listen.
+ * Timeout for loading the bundle. It must be under one minute, because after a minute davit treats a task as ready even
+ * if it is not listening on its port.
  */
 const LOAD_TIMEOUT_MS = 30_000;
 /** Options of Bun.serve that a default export may contain. davit ignores them and uses its own values. */

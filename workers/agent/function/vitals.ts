@@ -6,8 +6,8 @@ export type WatchdogInput = WatchdogLimits & { readonly memory: SharedArrayBuffe
 export type Caller = { readonly address: string; readonly port: number };
 
 /**
- * The number of cells at the start of the shared memory that are indexed by client port. Each holds the IPv4 address of
- * the waiting client.
+ * The shared memory starts with one cell per TCP port. The cell for a waiting client's source port holds that client's
+ * IPv4 address.
  */
 const PORT_CELLS = 65_536;
 const HEARTBEAT_CELL = PORT_CELLS;

@@ -10,7 +10,7 @@ import type { NetworkStages } from "../network/network-driver.ts";
 import { diskPressure, type HostResources, memoryPressure } from "./resource-pressure.ts";
 
 const CHECK_INTERVAL_MS = 2_000;
-/** How long a fault must last before it is reported. A full disk rarely recovers by itself. */
+/** How long a fault must last before it is reported. A full disk is reported at once, because it rarely recovers. */
 const DELAY_MS = { disk: 0, memory: 10_000, ingress: 10_000 } as const;
 
 type ConditionFacts = Pick<Welcome["node"], "conditions" | "uncheckedConditions" | "meshCheck">;
@@ -35,7 +35,7 @@ export class ConditionMonitor {
     this.#context = context;
   }
 
-  /** Returns this monitor's facts together with the given ones. */
+  /** Merges this monitor's conditions with those from another source. */
   addTo({ conditions, uncheckedConditions = [] }: ConditionFacts): ConditionFacts {
     return {
       ...this.#facts,

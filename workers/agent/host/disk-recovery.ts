@@ -1,5 +1,5 @@
-// Repairs what a full disk leaves behind, once the disk has room: it starts a Docker that systemd has given up on, and
-// refills the agent's disk reserve.
+// Recovers from a full disk once there is free space again. It starts Docker if its systemd unit has failed, and
+// recreates the files with which the agent reserves disk space.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
@@ -10,10 +10,13 @@ import type { DiskReserve } from "../state/disk-reserve.ts";
 import type { HostResources } from "./resource-pressure.ts";
 
 const CHECK_INTERVAL_MS = 10_000;
-/** Enough for Docker to start, and for the reserve. */
-const ROOM = { bytes: 32 * 1024 ** 2, inodes: 500 } as const;
+/** Enough free space for Docker to start and for the reserve files. */
+const MIN_FREE = { bytes: 32 * 1024 ** 2, inodes: 500 } as const;
 const ENGINE_UNITS = ["containerd.service", "docker.socket", "docker.service"] as const;
-/** The results of a unit that failed by itself. A unit that a user has stopped has "success" or "timeout". */
+/**
+ * The systemd results of a unit that crashed or could not start. A unit that a user has stopped has "success" or
+ * "timeout".
+ */
 const FAILED_RESULT_PATTERN = /^Result=(exit-code|resources|start-limit-hit|service-start-limit-hit)$/m;
 
 export type DiskRecoveryContext = {
@@ -45,7 +48,7 @@ export function startDiskRecovery(context: DiskRecoveryContext): Loop {
 
 function hasRoom({ fileSystems }: HostResources): boolean {
   return fileSystems.every(
-    ({ bytes, inodes }) => bytes.free >= ROOM.bytes && (inodes.total === 0 || inodes.free >= ROOM.inodes),
+    ({ bytes, inodes }) => bytes.free >= MIN_FREE.bytes && (inodes.total === 0 || inodes.free >= MIN_FREE.inodes),
   );
 }
 

@@ -1,11 +1,11 @@
 // Gives the agent, the coordinator and their SSH connection priority over containers for CPU, disk and memory, so that
-// a busy host still sends heartbeats. The agent writes systemd drop-ins at each start, because one of them needs the
-// user ID that this host chose. systemd converts the weights for cgroup v1, which has no memory protection.
+// a busy host still sends heartbeats. The settings are systemd drop-ins. The agent writes them at each start, because
+// one file name contains the ID of the host's `davit` user. With cgroup v1, only the CPU and disk settings take effect.
 
 import { chmod, mkdir, readFile, rename, writeFile } from "node:fs/promises";
 import { type HostCommand, mustRun } from "../network/run-command.ts";
 
-/** The removal script deletes the drop-ins by this name, which src/ssh/paths.ts has too. */
+/** The file name of each drop-in. It must match the name in src/ssh/paths.ts, which `node rm` uses to delete them. */
 const PRIORITY_FILE = "10-davit-priority.conf";
 
 /** A container has the weight 100. Volume backups and copies leave the agent's unit: see volumes/low-priority.ts. */
@@ -16,7 +16,8 @@ function prioritySettings(userId: string): Readonly<Record<string, string>> {
   const sshServer = `[Service]\n${WEIGHTS}\nMemoryLow=16M`;
   return {
     "davit-agent.service": `[Service]\n${WEIGHTS}\nMemoryLow=128M`,
-    // An upgrade keeps the coordinator's unit file, so units of earlier versions get the first two settings here.
+    // Unit files from earlier versions lack StartLimitIntervalSec and OOMScoreAdjust, and an upgrade does not rewrite
+    // them.
     "davit.service": `[Unit]\nStartLimitIntervalSec=0\n[Service]\nOOMScoreAdjust=-800\n${WEIGHTS}\nMemoryLow=192M`,
     "ssh.service": sshServer,
     "sshd.service": sshServer,

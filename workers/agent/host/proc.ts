@@ -61,7 +61,7 @@ function fileSystemUsage(path: string): readonly FileSystemUsage[] {
       },
     ];
   } catch {
-    // Docker's data directory may have been moved or unmounted since Docker last named it.
+    // Docker's data directory may have been moved or unmounted since Docker reported its path.
     return [];
   }
 }

@@ -17,8 +17,8 @@ type NetworkInterface = { readonly name: string; readonly received: number; read
 /** `root` is the directory that contains /proc and /sys. */
 export function hostCounters(root: string): Counters {
   const interfaces = parseInterfaces(readTextOrEmpty(`${root}/proc/net/dev`));
-  // Prefer physical interfaces, because bonds, bridges and tunnels count their traffic again. A host that is itself a
-  // container has none.
+  // Prefer physical interfaces, because bonds, bridges and tunnels would count the same traffic twice. A host that is
+  // itself a container has no physical interface.
   const physical = interfaces.filter(({ name }) => existsSync(`${root}/sys/class/net/${name}/device`));
   return {
     cpuSeconds: cpuTimes(readTextOrEmpty(`${root}/proc/stat`)).busy / TICKS_PER_SECOND,

@@ -48,7 +48,10 @@ export async function serveExec(
   await serveSession(socket, head, (onOutput) => context.engine.exec(container.id, request, onOutput));
 }
 
-/** Opens a session, upgrades the connection, and passes frames on until one of the two ends. */
+/**
+ * Opens an exec session, upgrades the connection, and relays frames between them until the command exits or the
+ * connection closes.
+ */
 export async function serveSession(
   socket: Duplex,
   head: Uint8Array,

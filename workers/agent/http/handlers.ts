@@ -121,7 +121,10 @@ const HANDLERS: {
   keepImages: { format: "json", handle: async ({ images }, { json }) => await images.keep(await json()) },
 };
 
-/** JSON bodies are not validated: only the coordinator has a token, and it sends them through the same contract. */
+/**
+ * Returns an endpoint's handler. JSON bodies are not validated: only the coordinator can send requests, and it is
+ * compiled against the same types.
+ */
 export function handlerOf(name: AgentEndpoint): Handler {
   return HANDLERS[name] as Handler;
 }

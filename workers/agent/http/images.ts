@@ -1,4 +1,5 @@
-// Serves the coordinator's requests about images: loads an image into Docker, inspects one, or asks its registry.
+// Serves the coordinator's requests about images: loads an image into Docker, inspects one, or looks up its digest in
+// its registry.
 
 import type {
   InspectImageRequest,

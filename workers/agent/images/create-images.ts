@@ -1,5 +1,6 @@
-// Creates the components that handle stored images on this node: images that the cluster distributes itself, without a
-// registry. The node starts listening for peers only when it has such an image, so other clusters open no extra port.
+// Creates the components that handle cluster images on this node: images that the cluster distributes itself, without a
+// registry. The node listens for image requests from peers only once it has such an image, so no extra port is opened
+// if the feature is unused.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { MeshNode } from "../../../src/core/model/routes.ts";

@@ -80,8 +80,8 @@ export class NodeImages {
   }
 
   /**
-   * Responds to the coordinator's offer of an image. An offer without `layers` means that the coordinator does not have
-   * the image.
+   * Responds to the coordinator's offer of an image with the number of leading layers that the node already has. An
+   * offer without `layers` means that the coordinator cannot supply the image.
    */
   async offer({ reference, layers }: ImageOffer): Promise<ImageOfferResponse> {
     const { engine } = this.#input;
@@ -116,14 +116,14 @@ export class NodeImages {
 
   /** Removes all stored images except the listed ones. `isDone` is false if an image cannot be removed yet. */
   async keep({ references }: KeepImagesRequest): Promise<KeepImagesResponse> {
-    const { engine, log, assignedImages: assigned } = this.#input;
+    const { engine, log, assignedImages } = this.#input;
     const referencesToKeep = new Set(references);
     // Remove nothing during a load, because the new image may share layers with an image that is to be removed.
     if (this.#loads.size > 0) return { isDone: false };
     let isDone = true;
     for (const image of (await this.list()).filter((reference) => !referencesToKeep.has(reference))) {
       const isRemoved =
-        !assigned().includes(image) &&
+        !assignedImages().includes(image) &&
         (await engine.removeImage(image).then(
           () => true,
           () => false,
@@ -161,12 +161,12 @@ export class NodeImages {
     { isMissingOnCoordinator, failures }: PendingImage,
     waitedMs: number,
   ): Promise<boolean> {
-    const { isCoordinatorConnected: isInContact, fetchFromPeers: fromPeers } = this.#input;
+    const { isCoordinatorConnected, fetchFromPeers } = this.#input;
     const image = shortReference(reference);
     if (failures.length >= MAX_FAILED_LOADS) throw new EngineError("failed", `image ${image}: ${failures.at(-1)}`);
-    if (!isMissingOnCoordinator && isInContact() && waitedMs < PEER_FALLBACK_DELAY_MS) return false;
+    if (!isMissingOnCoordinator && isCoordinatorConnected() && waitedMs < PEER_FALLBACK_DELAY_MS) return false;
     try {
-      await fromPeers(reference, (archive) => this.load(reference, archive));
+      await fetchFromPeers(reference, (archive) => this.load(reference, archive));
       return true;
     } catch (error) {
       if (!isMissingOnCoordinator && waitedMs < FETCH_TIMEOUT_MS) return false;

@@ -1,6 +1,7 @@
-// Transfers the cluster's stored images between nodes by HTTP over the WireGuard mesh. The client authenticates with a
-// token that signs the server's challenge. The server is not trusted: the client checks the image against the digest in
-// its reference, and gives the engine a rewritten archive with only that image.
+// Transfers images that the cluster distributes itself (without a registry) between nodes, by HTTP over the WireGuard
+// mesh. The client authenticates with a signed token that contains the server's challenge. The server is not trusted:
+// the client checks the image against the digest in its reference, and gives the engine a rewritten archive with only
+// that image.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";

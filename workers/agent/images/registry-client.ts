@@ -16,7 +16,10 @@ const HUB_URL = "https://registry-1.docker.io";
 const CERTIFICATES_FOLDER = "/etc/docker/certs.d";
 /** The system's CA certificates on Debian and on Fedora. */
 const SYSTEM_CA_FILES = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
-/** With the index types, a multi-platform image has the digest of its index, which is valid on every node. */
+/**
+ * Accepting the index types makes the registry return the digest of a multi-platform image's index, which is valid on
+ * every node.
+ */
 const MANIFEST_TYPES = [
   "application/vnd.oci.image.index.v1+json",
   "application/vnd.docker.distribution.manifest.list.v2+json",
@@ -24,7 +27,7 @@ const MANIFEST_TYPES = [
   "application/vnd.docker.distribution.manifest.v2+json",
 ].join(", ");
 
-/** `isMirror` endpoints get no login, because it belongs to Docker Hub. */
+/** The user's login is never sent to a mirror, because it is meant for Docker Hub. */
 type Endpoint = { readonly url: string; readonly isInsecure: boolean; readonly isMirror: boolean };
 type Send = (url: URL, method: "HEAD" | "GET", headers: Record<string, string>) => Promise<Response>;
 

@@ -49,7 +49,7 @@ class NetworkDriver {
   #appliedVersion: DocumentVersion | undefined;
   #readyTasks: ReadonlySet<TaskId> = new Set();
   readonly #problems = new Map<string, string>();
-  /** For each controller, the reason why it did not work at all in its last run. */
+  /** For each controller that failed completely in its last run, the reason. */
   readonly #failures = new Map<string, string | undefined>();
 
   constructor(context: NetworkDriverContext) {

@@ -18,7 +18,10 @@ const MIN_REPORT_INTERVAL_MS = 50;
 const TIMEOUT_INTERVALS = 6;
 /** A peer counts as unreachable when all new connections to it have failed for this long. */
 const UNREACHABLE_AFTER_MS = 5_000;
-/** The interval of test connections. A new firewall lets the established stream continue, so only these detect it. */
+/**
+ * How often a test connection is opened to each peer. A newly enabled firewall does not affect the established stream,
+ * so only a new connection reveals it.
+ */
 const TEST_CONNECTION_INTERVAL_MS = 10_000;
 
 export type HealthPublisherContext = {
@@ -138,7 +141,10 @@ class PeerConnection {
     }
   }
 
-  /** After a failure the test is repeated sooner, so that both the fault and its end are found quickly. */
+  /**
+   * Opens a test connection if one is due. After a failure the interval is shorter, so that both an outage and the
+   * recovery are detected quickly.
+   */
   #testConnectionWhenDue(): void {
     const intervalMs = this.#dialFailingSinceMs === undefined ? TEST_CONNECTION_INTERVAL_MS : MAX_RECONNECT_MS;
     if (this.#context.clock.bootMs() - this.#dialedAtMs < intervalMs) return;
@@ -165,13 +171,13 @@ class PeerConnection {
   }
 
   publish(): void {
-    const { readyTaskIds: ready, clock, intervalMs } = this.#context;
+    const { readyTaskIds, clock, intervalMs } = this.#context;
     const stream = this.#stream;
     if (stream === undefined) return;
     if (clock.bootMs() - this.#lastResponseMs > intervalMs * TIMEOUT_INTERVALS)
       return stream.close("the peer does not answer");
     this.#testConnectionWhenDue();
-    const tasks = this.#isAuthenticated ? ready() : undefined;
+    const tasks = this.#isAuthenticated ? readyTaskIds() : undefined;
     if (tasks === undefined) return;
     this.#unacknowledgedCount += 1;
     stream.send({ type: "ready", tasks });
@@ -218,9 +224,9 @@ class PeerConnection {
 
   #scheduleReconnect(reason: string): void {
     if (this.#isStopped) return;
-    const { log, clock, randomFraction: fraction } = this.#context;
+    const { log, clock, randomFraction } = this.#context;
     log.debug("no stream to a peer", { peer: this.#peer.name, reason });
-    this.#reconnectTimer = clock.after(this.#reconnectDelayMs * (0.5 + fraction() / 2), () => this.open());
+    this.#reconnectTimer = clock.after(this.#reconnectDelayMs * (0.5 + randomFraction() / 2), () => this.open());
     this.#reconnectDelayMs = Math.min(this.#reconnectDelayMs * 2, MAX_RECONNECT_MS);
   }
 }

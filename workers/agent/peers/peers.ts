@@ -66,17 +66,7 @@ export class Peers {
   #probeOffset = 0;
 
   constructor(context: PeersContext) {
-    const {
-      nodeId,
-      clock,
-      log,
-      verifierOf,
-      newNonce,
-      links,
-      signer,
-      readyTaskIds: ready,
-      randomFraction: fraction,
-    } = context;
+    const { nodeId, clock, log, verifierOf, newNonce, links, signer, readyTaskIds, randomFraction } = context;
     this.#context = context;
     this.#intervalMs = context.intervalMs ?? PEER_INTERVAL_MS;
     this.#health = new PeerHealth(this.#intervalMs);
@@ -96,11 +86,11 @@ export class Peers {
       clock,
       log,
       intervalMs: this.#intervalMs,
-      randomFraction: fraction,
+      randomFraction,
       dial: (address) => links.dial(address),
       sign: (to, challenge) => signer.sign(claimsFor(nodeId, to, challenge, clock.nowMs())),
       readyTaskIds: () => {
-        const tasks = ready();
+        const tasks = readyTaskIds();
         return tasks === undefined ? undefined : [...tasks];
       },
     });
@@ -156,9 +146,9 @@ export class Peers {
 
   /** Returns an endpoint's state, which decides whether it gets new connections from this node. */
   stateOf(endpoint: Endpoint): EndpointState {
-    const { clock, hasLease, nodeId, readyTaskIds: ready } = this.#context;
+    const { clock, hasLease, nodeId, readyTaskIds } = this.#context;
     if (endpoint.nodeId === nodeId) {
-      const readyTasks = endpoint.standing === "out" ? undefined : ready();
+      const readyTasks = endpoint.standing === "out" ? undefined : readyTaskIds();
       return readyTasks === undefined ? endpoint.standing : readyTasks.has(endpoint.taskId) ? "in" : "waiting";
     }
     return this.#health.stateOf(endpoint, clock.bootMs(), hasLease());

@@ -104,7 +104,10 @@ export function evaluateHealth(
     : healthFromListening(input, probe, run, container);
 }
 
-/** A task that does not listen is not stopped. When its time limit has passed, it counts as ready. */
+/**
+ * Derives health from the listen probe. A task that never listens is not stopped: it counts as ready once the probe's
+ * time limit has passed.
+ */
 function healthFromListening(
   { verdicts }: PlanInput,
   probe: ListenProbe,

@@ -86,7 +86,10 @@ function pullFailureReason(image: string, outcome: Extract<Outcome, { ok: false 
   }
 }
 
-/** Docker names a full disk at the end of a long message, where tables cut it off. */
+/**
+ * Prefixes the reason if the disk is full. Docker mentions that only at the end of a long message, which the CLI's
+ * tables truncate.
+ */
 function withFullDiskFirst(reason: string): string {
   return /no space left on device/i.test(reason) ? `the node's disk is full: ${reason}` : reason;
 }

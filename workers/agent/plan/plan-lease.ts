@@ -56,8 +56,8 @@ export function leaseExpiredReason(leaseMs: number): string {
 }
 
 /**
- * `run.isLeaseExpired` means that the container is being stopped because its lease expired. Clears that flag if the lease was
- * renewed before the stop began. A later exit then counts as an ordinary exit of the task.
+ * Clears `run.isLeaseExpired` if the lease was renewed before the agent began to stop the container. A later exit then
+ * counts as an ordinary exit of the task.
  */
 export function afterLeaseRenewal(
   input: PlanInput,
@@ -67,6 +67,6 @@ export function afterLeaseRenewal(
 ): TaskRun | undefined {
   if (run?.isLeaseExpired === undefined || input.leaseLeftMs(leaseMs) <= 0) return run;
   if (!containers.some((container) => isUp(container) && !input.stoppingContainerIds.has(container.id))) return run;
-  const { isLeaseExpired: _unleased, ...rest } = run;
+  const { isLeaseExpired: _isLeaseExpired, ...rest } = run;
   return rest;
 }

@@ -188,7 +188,7 @@ function prepareVolume(input: PlanInput, volume: VolumeAssignment, run: TaskRun)
           reason: `volume ${name} is gone from ${nodeName}, where its data was: use its second copy (davit volume promote ${name}) or a backup (davit volume restore ${name}) if it has one. As a last resort, start with an empty one: davit volume forget ${name} --node ${nodeName}`,
         };
       }
-      // Fetch the volume's initial contents first.
+      // Fetch the volume's initial contents first. `parts` lists their chunks, each stored as a config.
       const files = (volume.parts ?? []).map((config) => prepareConfig(input, { config, name }, run));
       return (
         files.find(({ kind }) => kind !== "ready") ??

@@ -1,7 +1,6 @@
 // Plans one task: updates its run record (its stored status) from the state of its containers, and returns its next
-// operation. The first rule that applies decides. While an operation for the task is in progress, only a stop on lease
-// expiry is planned. In the run record, `isLeaseExpired` means that the container is being stopped because its lease expired,
-// and `failureReason` is the failure for which it is being stopped. Has no side effects.
+// operation. Each run of the task's container is an attempt. While an operation for the task is in progress, nothing
+// else is planned, except a stop if the task's lease expires. Has no side effects.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
@@ -41,7 +40,10 @@ export type TaskPlan = {
   readonly forget?: true;
 };
 
-/** A shorter pause is tolerated, because davit itself pauses containers for up to 10 s to sync a volume's replica. */
+/**
+ * How long a container may stay paused before it counts as unhealthy. davit itself pauses containers for up to 10 s to
+ * sync a volume's replica.
+ */
 const MAX_PAUSE_MS = 15_000;
 
 const SETTLED: TaskPlan = { operations: [], settled: true };
@@ -352,8 +354,8 @@ function planRunningContainer(
 }
 
 /**
- * A container that stays paused is unhealthy, so it leaves load balancing. Only a failed health check stops it, because
- * a user may have paused it to copy its data.
+ * Marks a container that stays paused as unhealthy, which removes it from load balancing. It is not stopped unless its
+ * health check fails, because a user may have paused it to copy its data.
  */
 function planPaused(
   input: PlanInput,

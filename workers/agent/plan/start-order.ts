@@ -6,8 +6,8 @@ import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { PlanInput, ObservedContainer } from "./types.ts";
 
 /**
- * Returns whether a task may be started. With `onlyPrepare`, its container is only created, until all the tasks that it
- * replaces on this node (`after`) have ended.
+ * Returns whether a task may be started. A task with `onlyPrepare` gets a container, but may start only when all the
+ * tasks that it replaces on this node (`after`) have ended.
  */
 export function mayStartNow(
   input: Pick<PlanInput, "tasks" | "containers">,

@@ -68,8 +68,7 @@ export type AttemptEnd = {
 };
 
 /**
- * Ends an attempt and records whether and when it is retried. Clears the fields that apply only to a running attempt,
- * such as `isLeaseExpired` (being stopped because the lease expired).
+ * Ends an attempt and records whether and when it is retried. Clears the fields that apply only to a running attempt.
  */
 export function endAttempt(run: TaskRun, assignment: TaskAssignment, end: AttemptEnd, nowMs: number): TaskRun {
   const succeeded = end.state === "complete";
@@ -81,10 +80,10 @@ export function endAttempt(run: TaskRun, assignment: TaskAssignment, end: Attemp
     nowMs,
   });
   const {
-    failureReason: _condemned,
+    failureReason: _failureReason,
     retryAtMs: _retryAtMs,
     postStarted: _postStarted,
-    isLeaseExpired: _unleased,
+    isLeaseExpired: _isLeaseExpired,
     ...rest
   } = advance(run, end.state, nowMs, {
     ...end.changes,

@@ -22,8 +22,10 @@ import { checkHandshakeToken } from "./check-token.ts";
 import { StateReporter } from "./state-reporter.ts";
 import type { AgentStream, OpenSession, SessionShared } from "./shared.ts";
 
-/** The minimum interval between `observe` frames. The first change is sent immediately, and later ones are batched. */
-export const OBSERVE_BATCH_MS = 30;
+/**
+ * The minimum interval between "taskStatus" frames. The first change is sent immediately, and later ones are batched.
+ */
+export const STATUS_BATCH_MS = 30;
 /** The connection is closed if the coordinator does not complete the handshake within this time. */
 export const HANDSHAKE_TIMEOUT_MS = 10_000;
 
@@ -40,7 +42,7 @@ export class AgentSession implements OpenSession {
   #handshakeTimer: Timer;
   #heartbeatTimer: Timer | undefined;
   #batchTimer: Timer | undefined;
-  /** When the last `observe` frame was sent, in boot time. */
+  /** When the last "taskStatus" frame was sent, in milliseconds since boot. */
   #flushedAtMs = Number.NEGATIVE_INFINITY;
   readonly #changedStatuses = new Map<string, TaskStatus>();
   readonly #removedTaskIds = new Set<string>();
@@ -71,7 +73,7 @@ export class AgentSession implements OpenSession {
     return this.#shared.clock.after(HANDSHAKE_TIMEOUT_MS, () => this.close("handshake timed out"));
   }
 
-  /** Reports changed and removed tasks, within OBSERVE_BATCH_MS. */
+  /** Reports changed and removed tasks to the coordinator, within STATUS_BATCH_MS. */
   observe(statuses: readonly TaskStatus[], removed: readonly string[]): void {
     if (!this.#isOpen || this.#isClosed) return;
     for (const status of statuses) {
@@ -83,7 +85,7 @@ export class AgentSession implements OpenSession {
       this.#changedStatuses.delete(id);
     }
     const sinceFlushMs = this.#shared.clock.bootMs() - this.#flushedAtMs;
-    this.#batchTimer ??= this.#shared.clock.after(Math.max(0, OBSERVE_BATCH_MS - sinceFlushMs), () => this.#flush());
+    this.#batchTimer ??= this.#shared.clock.after(Math.max(0, STATUS_BATCH_MS - sinceFlushMs), () => this.#flush());
   }
 
   /** Sends a frame. Does nothing unless the session is open. */
@@ -160,7 +162,10 @@ export class AgentSession implements OpenSession {
     }
   }
 
-  /** Sends a part of this node's state report. The coordinator does not need to open the session for this. */
+  /**
+   * Sends one chunk of the report on this node's stored state, which a coordinator requests during a restore. This
+   * happens before the session is opened.
+   */
   async #sendStateReport({ token, offset }: StoredStateRequest): Promise<void> {
     if (this.#isOpen) return this.refuse("protocol", "the session is open already");
     this.#handshakeTimer.cancel();

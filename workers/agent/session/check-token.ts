@@ -46,16 +46,22 @@ export type RequestContext = {
  * has been opened since the agent started.
  */
 export async function checkRequest(context: RequestContext, token: string, scope: string): Promise<Claims> {
-  const { newestEpoch: newest } = context;
+  const { newestEpoch } = context;
   const claims = await context.verifier.verify(token);
   const nowMs = context.issuerTime.nowMs();
-  if (nowMs === undefined || newest === undefined) {
+  if (nowMs === undefined || newestEpoch === undefined) {
     throw new DavitError("not_yet", "check token: no coordinator has opened a session since the agent started", {
       hint: "try again in a few seconds",
     });
   }
   const nowSeconds = Math.floor(nowMs / 1_000);
-  checkClaims(claims, { audience: context.nodeId, scope, epoch: newest, nowSeconds, leewaySeconds: LEEWAY_SECONDS });
+  checkClaims(claims, {
+    audience: context.nodeId,
+    scope,
+    epoch: newestEpoch,
+    nowSeconds,
+    leewaySeconds: LEEWAY_SECONDS,
+  });
   return claims;
 }
 

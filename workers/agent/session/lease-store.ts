@@ -173,8 +173,8 @@ export function applyRenewal(
  * task leases.
  */
 export function confirmLease(lease: AgentLease, storedVersion: DocumentVersion | undefined): AgentLease {
-  const isStored = ({ requiredVersion: work }: PendingRenewal): boolean =>
-    storedVersion !== undefined && compareDocumentVersions(work, storedVersion) <= 0;
+  const isStored = ({ requiredVersion }: PendingRenewal): boolean =>
+    storedVersion !== undefined && compareDocumentVersions(requiredVersion, storedVersion) <= 0;
   const confirmedTimes = lease.unconfirmed.filter(isStored).map(({ sentMs }) => sentMs);
   if (confirmedTimes.length === 0) return lease;
   const unconfirmed = lease.unconfirmed.filter((renewal) => !isStored(renewal));

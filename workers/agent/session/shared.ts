@@ -69,7 +69,7 @@ export interface SessionShared {
   onRoutesReceived(): void;
   /** Called during a host shutdown, with the number of tasks that are still moving to other nodes. */
   onTasksMoving(tasks: number): void;
-  /** Called with the coordinator's answer to "keptImagesRequest". */
+  /** Called with the images that the coordinator's saved service versions use, in response to "keptImagesRequest". */
   onKeptImages(images: readonly string[]): void;
   /** Sends the received and applied versions, if there are any. */
   sendProgress(): void;

@@ -90,7 +90,7 @@ export class ConfigStore {
     return (await this.#disk.read(unfinishedMarker(volume))) !== undefined;
   }
 
-  /** Returns the directory for a folder mount. All parts of the folder share it. */
+  /** Returns the directory for a folder mount. `parts` holds the config IDs of the chunks of the encoded folder. */
   #folderOf({ parts }: FolderMount): string {
     return `${contentsFile(this.#hasher.hash(parts.join(" ")))}.folder`;
   }

@@ -4,7 +4,10 @@
 import { randomBytes } from "node:crypto";
 import { mkdir, readdir, rm, writeFile } from "node:fs/promises";
 
-/** The reserve is released in small parts, because the program that filled the disk takes all space that is free. */
+/**
+ * The reserve consists of many small files that are deleted one at a time. If all were deleted at once, the program
+ * that filled the disk would take the freed space.
+ */
 const PART_COUNT = 32;
 const PART_BYTES = 256 * 1024;
 

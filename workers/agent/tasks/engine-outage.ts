@@ -1,5 +1,5 @@
-// Handles a Docker outage: triggers regular task checks that do not need Docker, and provides the node's `engine`
-// condition for the coordinator.
+// Handles a Docker outage: triggers regular task checks that do not need Docker, and reports the outage to the
+// coordinator as the node condition (health problem) `engine`.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { Welcome } from "../../../src/core/protocol/frames.ts";
@@ -23,7 +23,7 @@ type ConditionFacts = Pick<Welcome["node"], "conditions" | "uncheckedConditions"
 export class EngineOutage {
   readonly #context: EngineOutageContext;
   #facts: ConditionFacts = { uncheckedConditions: ["engine"] };
-  /** Undefined while Docker responds. `sinceMs` is in boot time. */
+  /** The current outage, or undefined while Docker responds. `sinceMs` is its start, in milliseconds since boot. */
   #outage: { readonly sinceMs: number; readonly reason: string } | undefined;
   #timer: Timer | undefined;
 

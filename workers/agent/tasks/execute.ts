@@ -31,14 +31,20 @@ export type ExecuteContext = {
   readonly configs: ConfigStore;
   readonly secrets: SecretStore;
   readonly containerNetwork: ContainerNetwork;
-  /** Fetches an image that is stored in the cluster into Docker. If absent, Docker pulls it like any other image. */
+  /**
+   * Loads an image that the cluster distributes itself into Docker. If this function is absent, Docker pulls such
+   * images from a registry.
+   */
   readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
   /** Fetches a config's contents from the coordinator. Rejects with a DavitError. */
   readonly fetchConfig: (config: string) => Promise<Uint8Array>;
   readonly connections: ConnectionCounter | undefined;
   /** Recreates a task's secret files on tmpfs, in case the host has rebooted since its container was created. */
   readonly restoreSecrets: (taskId: TaskId) => Promise<void>;
-  /** Rejects if the data of one of the task's volumes is superseded. Otherwise records that the task gets the data. */
+  /**
+   * Rejects if this node's data of one of the task's volumes has been replaced by newer data. Otherwise records that
+   * the task is about to use the volumes.
+   */
   readonly admitTask: (taskId: TaskId) => Promise<void>;
   /** Returns whether a task may still be started. Check it again after an await. */
   readonly mayStart: (taskId: TaskId) => boolean;
@@ -108,7 +114,7 @@ async function runOnBridge(
       if (network === undefined) return { ok: true, bridge: { kind: "missing" } };
       const { subnet, members, options } = network;
       const mismatch = findBridgeMismatch(options, await containerNetwork.bridgeOptions(BRIDGE));
-      const mismatchField = mismatch === undefined ? {} : { mismatch: mismatch };
+      const mismatchField = mismatch === undefined ? {} : { mismatch };
       return {
         ok: true,
         bridge: { kind: "present", subnet, containers: members.length, ...mismatchField, atMs: clock.nowMs() },

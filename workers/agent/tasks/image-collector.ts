@@ -19,13 +19,16 @@ const IMAGE_USAGE_FILE = "images.json";
 const FETCHED_IMAGES_FILE = "fetched-images.json";
 const ID_PREFIX = "sha256:";
 const COLLECT_INTERVAL_MS = 3_600_000;
-/** The interval of the checks for new pulls and for a nearly full disk. Either makes a collection due. */
+/** How often to check for newly pulled images and for a nearly full disk. Both trigger an early cleanup. */
 const CHECK_INTERVAL_MS = 10_000;
 /** The time between collections while the disk stays nearly full. */
 const FULL_DISK_INTERVAL_MS = 60_000;
 /** How long an unused image is kept. Within this time, a rollback needs no pull. */
 export const KEEP_UNUSED_MS = 7 * 24 * 3_600_000;
-/** Above this disk usage, images that davit fetched and no stored version names are removed regardless of their age. */
+/**
+ * Above this disk usage, an image is removed regardless of its age if davit pulled it and no saved service version uses
+ * it.
+ */
 const DISK_FULL_FRACTION = 0.85;
 
 /** Maps an image reference or ID ("sha256:…") to the wall clock time at which a task on this node last used it. */
@@ -107,13 +110,13 @@ export class ImageCollector {
     });
   }
 
-  /** Returns the stored IDs of fetched images together with those of new pulls. */
+  /** Returns the IDs of all images that davit has pulled: those recorded on disk, plus those pulled since. */
   async #fetchedIds(): Promise<ReadonlySet<string>> {
     const { engine, disk } = this.#context;
     const ids = new Set(((await readState(disk, FETCHED_IMAGES_FILE)) ?? []) as readonly string[]);
     for (const [reference, pulledAtMs] of this.#newPulls()) {
       const image = await engine.inspectImage(reference);
-      // A failed pull also counts as done if the image is present. One that was built on the host has no digest.
+      // A failed pull is also recorded if the image was present. Skip locally built images, which have no digest.
       if (image !== undefined && (image.digest !== undefined || isClusterImage(reference))) ids.add(image.id);
       this.#recordedPulls.set(reference, pulledAtMs);
     }
@@ -202,7 +205,10 @@ async function hasTag(engine: ContainerEngine, id: string): Promise<boolean> {
   return ((await engine.inspectImage(id))?.tags.length ?? 0) > 0;
 }
 
-/** A pull of "web:1@sha256:…" also sets the tag "web:1", and the image stays until both names are removed. */
+/**
+ * Returns all names that a pull gives an image. Pulling "web:1@sha256:…" also sets the tag "web:1", and Docker keeps
+ * the image until both names are removed.
+ */
 function namesOf(reference: string): readonly string[] {
   const { name } = splitDigest(reference);
   return name !== reference && name === withTag(name) ? [reference, name] : [reference];

@@ -1,10 +1,10 @@
-// Tells a volume operation whether this cluster knows the data in a volume, by the same rule as the activation of data.
+// Checks whether a volume has a valid history file, which shows that this cluster manages its data.
 
 import type { EngineVolume } from "../../../src/ports/engine-volumes.ts";
 import { HistoryFiles } from "./store/history-files.ts";
 import { createVolumeDisk } from "./store/volume-disk.ts";
 
-/** A history file alone is not enough: in a copy of another node's files, it describes another folder. */
+/** Returns false for a history file that was copied from another host, because it records a different inode. */
 export async function hasHistory(clusterId: string, volume: EngineVolume): Promise<boolean> {
   return (await new HistoryFiles(createVolumeDisk(), clusterId).read(volume))?.history !== undefined;
 }

@@ -24,7 +24,8 @@ export async function authorizeKey(publicKey: string, command: string): Promise<
   };
   const revoke = async (): Promise<void> => {
     authorizedLines.delete(line);
-    // A key that stays in the file is harmless, because its pipes are deleted.
+    // If the write fails, the key stays in the file. That is harmless: its command only opens named pipes, which are
+    // deleted afterwards.
     await save().catch(() => undefined);
   };
   authorizedLines.add(line);

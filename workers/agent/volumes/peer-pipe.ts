@@ -1,6 +1,6 @@
-// Connects a program on this node to a program on another node, such as rsync to its server. The data takes a direct SSH
-// connection with a one-time key, or the coordinator relays it. The key allows no shell and no forwarding, only access
-// to two named pipes.
+// Connects a program on this node to a program on another node, such as rsync to its server. The data goes over a
+// direct SSH connection with a one-time key, or through the coordinator. The key allows no shell and no forwarding,
+// only access to two named pipes.
 
 import { closeSync, constants, openSync } from "node:fs";
 import { chmod, mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
@@ -59,7 +59,7 @@ async function overSsh<Result>(
   try {
     return await use(`ssh -F none -T -E ${folder}/log ${options.join(" ")} ${login} davit`);
   } catch (error) {
-    // ssh logs only its own failures, and not those of the programs.
+    // The log file has only ssh's own errors, so a line in it means that the connection failed, not the program.
     const log = await readFile(`${folder}/log`, "utf8").catch(() => undefined);
     const reason =
       log?.trim().split("\n").at(-1) ??
@@ -157,7 +157,8 @@ async function waitForPeer(
         if ((error as NodeJS.ErrnoException).code !== "ENXIO") throw error;
       }
     }
-    // While both ends are open here, the two calls below cannot block, even if the peer has just left.
+    // Open each pipe for reading and writing first. Then the two blocking opens below return at once, even if the peer
+    // has just disconnected.
     probes.push(openSync(`${folder}/in`, "r+"), openSync(`${folder}/out`, "r+"));
     return { input: openSync(`${folder}/in`, O_RDONLY), output: openSync(`${folder}/out`, O_WRONLY) };
   } finally {

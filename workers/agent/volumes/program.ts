@@ -16,7 +16,10 @@ export type ProgramOptions = {
   readonly signal?: AbortSignal | undefined;
   /** A stream, or an open file descriptor. If the stream fails, the program is killed. Default: no input. */
   readonly input?: AsyncIterable<Uint8Array> | Iterable<Uint8Array> | number;
-  /** Receives standard output; the program waits for a returned promise. Or a file descriptor. Default: discarded. */
+  /**
+   * A callback for standard output, or a file descriptor. If the callback returns a promise, reading pauses until it
+   * resolves. Default: the output is discarded.
+   */
   readonly output?: ((bytes: Uint8Array) => void | Promise<void>) | number;
   /** Is called for each line of standard error. Lines for which it returns true are left out of `errors`. */
   readonly ignoreError?: (line: string) => boolean;

@@ -1,5 +1,5 @@
-// Creates and deletes staging volumes, in which new data of a volume arrives before it is activated. These functions
-// refuse all other names, so that they cannot delete a volume's data.
+// Creates and deletes staging volumes: temporary Docker volumes that receive new data before it replaces a volume's
+// data. These functions refuse all other names, so they cannot delete a user's volume.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { invariant } from "../../../src/core/model/invariant.ts";
@@ -24,8 +24,8 @@ type RunningOperation = { readonly abort: AbortController; readonly ended: Promi
 const runningOperations = new Map<string, RunningOperation>();
 
 /**
- * Runs an operation after it has ended the earlier one for the same staging volume. That one can still be running if its
- * coordinator has lost the connection without closing it.
+ * Aborts any earlier operation on the same staging volume, waits for it to end, and then calls `run`. An earlier
+ * operation can still be running if its connection broke without being closed.
  */
 export async function withStagingLock<Result>(
   context: OperationContext,

@@ -39,8 +39,8 @@ function scriptArgv(text: string, ...args: readonly string[]): readonly string[]
 }
 
 /**
- * Authorizes the key and prints an empty line. Then waits for one connection, revokes the key, and runs the program
- * with that connection as its input and output.
+ * Returns the command for the receiving node. It authorizes the key and prints an empty line. Then it waits for one
+ * connection, revokes the key, and runs the program with that connection as its input and output.
  */
 export function acceptArgv(publicKey: string, argv: readonly string[]): readonly string[] {
   return scriptArgv(
@@ -65,7 +65,7 @@ exec "\${@:2}"`,
 export type Peer = {
   readonly host: string;
   readonly port: number;
-  /** "type base64". */
+  /** The peer's public SSH host key: the key type, a space and the Base64 data. */
   readonly hostKey: string;
 };
 
@@ -85,9 +85,10 @@ const SSH_OPTIONS = [
 ];
 
 /**
- * Reads a NUL-terminated private key from standard input, connects, and prints an empty line. The program then reads
- * the rest of standard input, followed by the connection. If the connection breaks, the whole process group is killed,
- * because the program could otherwise wait forever for a response.
+ * Returns the command for the connecting node. It reads a NUL-terminated private key from standard input, connects, and
+ * prints an empty line. The program then reads the rest of standard input, followed by the data from the connection. If
+ * the connection breaks, the whole process group is killed, because the program could otherwise wait forever for a
+ * response.
  */
 export function connectArgv({ host, port, hostKey }: Peer, argv: readonly string[]): readonly string[] {
   return scriptArgv(

@@ -12,8 +12,8 @@ import type { SshKeyPair } from "../../../ssh/key-pair.ts";
 import { discardOutput, waitForDrain, type HostStream } from "../../agent-client/host-stream.ts";
 
 /**
- * How long the data between two nodes is relayed through the coordinator after their direct connection has failed. A
- * retry then succeeds even if the direct path connects but drops large packets.
+ * After a direct connection between two nodes fails, their data is relayed through the coordinator for this long.
+ * Otherwise retries would keep failing on a path that connects but drops large packets.
  */
 export const AVOID_DIRECT_MS = 15 * 60_000;
 
@@ -84,7 +84,7 @@ async function relayThroughCoordinator(stream: HostStream, from: SourceProgram, 
   const run = async ({ node, argv }: Program, input: PassThrough, output: PassThrough): Promise<void> => {
     try {
       for await (const bytes of stream(node, argv, input, abort.signal))
-        // Drop output for a program that has exited. Its own stream throws the reason for the exit.
+        // Drop the data if the receiving program has exited. That program's own stream throws the reason.
         if (!output.destroyed && !output.write(bytes)) await waitForDrain(output);
       output.end();
     } finally {

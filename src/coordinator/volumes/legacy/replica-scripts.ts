@@ -18,8 +18,8 @@ export function stagingVolumeName(id: VolumeId): string {
 }
 
 /**
- * The shell function `list`, which lists a volume's files, changed to omit link counts: files in the staging volume
- * have extra hard links. New links are still detected by their ctime.
+ * A variant of the shell function `list`, which lists a volume's files. It omits link counts, because files in the
+ * staging volume have extra hard links. New links are still detected by their ctime.
  */
 const LIST_WITHOUT_LINKS = LIST_FUNCTION.replace("%n", "-");
 /** Defines the shell function `copy`, which prints a volume's directory if the volume holds a replica. */
@@ -106,8 +106,8 @@ export function deletedFilesArgv(workDir: string): readonly string[] {
 }
 
 /**
- * Prints the start time of the last comparison; later changes are not in the replica. Call it after a pass has been
- * transferred.
+ * Prints the time at which the last comparison started, which is the replica's sync time: later changes are not in the
+ * replica. Call it after the changed files have been transferred.
  */
 export function syncTimeArgv(workDir: string, nodeId: string): readonly string[] {
   return volumeScript(`rm -f "$1/suspect"; printf '%s %s\\0' "$(stat -c %.9Y "$1/next")" "$2"`, workDir, nodeId);
@@ -154,7 +154,10 @@ docker pause $ids >/dev/null`,
   );
 }
 
-/** Unpauses the containers. Fails if one of them is already running again. */
+/**
+ * Unpauses the containers. Fails if a container is already running, because it may have written data before the copy
+ * finished.
+ */
 export function resumeArgv(workDir: string, volumes: readonly string[]): readonly string[] {
   return volumeScript(
     `work=$1

@@ -1,5 +1,5 @@
-// Runs the restic operations that backups need on agents of davit 0.2.0, with shell scripts. Restores and
-// verifications wait for the upgrade.
+// Runs the restic operations of a backup as shell scripts, for agents of davit 0.2.0. Restores and verifications are
+// refused until the agent is upgraded.
 
 import { DavitError } from "../../../core/model/errors.ts";
 import type {

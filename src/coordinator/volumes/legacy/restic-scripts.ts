@@ -21,7 +21,8 @@ export type ResticTarget = {
   /** The host name that restic records in its locks. It is unique, even if hosts share a real host name. */
   readonly lockName: string;
   /**
-   * The host name in snapshots. It does not change when the volume moves, so that the next backup is still incremental.
+   * The host name that restic records in snapshots. It stays the same when the volume moves, so that the next backup is
+   * still incremental.
    */
   readonly label: string;
   /** The path of the file on the host to which the script writes its result. */
@@ -34,8 +35,8 @@ function workDirOf(volumeId: string): string {
 }
 
 /**
- * Returns the path of a script's result file. Each call has its own number, because the next script can start as soon
- * as the previous script has ended.
+ * Returns the path of a script's result file. The path includes the call number, because the next script may start
+ * before the previous result has been read.
  */
 export function resultFile(volumeId: string, callNumber: number): string {
   return `${workDirOf(volumeId)}/result-${callNumber}`;

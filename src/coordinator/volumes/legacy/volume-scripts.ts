@@ -1,11 +1,11 @@
-// Builds the commands that copy a replica between hosts, using GNU tar, find and the Docker CLI. New data is unpacked
-// into a separate incoming volume, and a rename puts it in place at the end. Each script can be killed at any point and
-// run again.
+// Builds the commands that copy a volume's replica (a second copy of its data) between hosts, using GNU tar, find and
+// the Docker CLI. New data is unpacked into a temporary "incoming" volume, and a rename puts it in place at the end.
+// Each script can be killed at any point and run again.
 
 /**
- * The preamble of every script. `place` prints a volume's directory. `open` does the same for an incoming volume, and
- * creates it if needed. `extras` makes tar copy the extended attributes that programs set, but not those of the host's
- * security policies.
+ * The preamble of every script. `place` prints a volume's directory. `open` does the same, but first creates the volume
+ * if needed. `extras` holds the tar options that copy the extended attributes set by programs, but not those set by the
+ * host's security policies.
  */
 const SCRIPT_PREAMBLE = `set -euo pipefail
 export LC_ALL=C

@@ -44,7 +44,10 @@ export function validateBackup(
   return errors;
 }
 
-/** The `before` and `after` commands run in a container that mounts the volume, so `service` must have one. */
+/**
+ * Returns an error if the backup's `service` does not mount the volume. The `before` and `after` commands run only in a
+ * container that mounts it.
+ */
 function hookServiceError({ name, backup }: VolumeSpec, services: readonly ServiceSpec[]): string | undefined {
   if (backup?.service === undefined || (backup.before ?? backup.after) === undefined) return undefined;
   const mounts = services.find((service) => service.name === backup.service)?.template.container.mounts ?? [];

@@ -34,7 +34,10 @@ export function validateVolumeReplicas({ services, volumes }: StackSpec): readon
   });
 }
 
-/** Warns about volumes that ask for a replica although their services can run on only one node. */
+/**
+ * Warns about volumes that request a replica (a second copy on another node) although fewer than two nodes can run
+ * their services.
+ */
 export function volumeReplicaWarnings(state: State, { services, volumes }: StackSpec): readonly string[] {
   return volumes.flatMap(({ name, external, copy: settings }) => {
     const isOfAnotherStack = external && [...state.volume.values()].some((one) => one.name === name && !one.external);

@@ -23,7 +23,7 @@ import { deploySecrets, resolveSecrets, storeSecret } from "./stack-secrets.ts";
 import type { DeployContext } from "./deployment.ts";
 import { deployService, changedTemplates, removeServices, specsOutside } from "./deploy-services.ts";
 import { deployNetwork, removeNetworks } from "./deploy-networks.ts";
-import { deployVolume, otherUserOf, removeStackVolume } from "./deploy-volumes.ts";
+import { deployVolume, findMountingServiceOutsideStack, removeStackVolume } from "./deploy-volumes.ts";
 
 export type DeployResult = {
   readonly stack: string;
@@ -107,7 +107,7 @@ export function prepareOneOff(desired: StackSpec, secrets: readonly IncomingSecr
   };
 }
 
-/** Like `checkStack`, but the services that these depend on need not be deployed yet. */
+/** Like `checkStack`, but allows dependencies on services that are not deployed yet. */
 function checkPartOfStack(
   spec: StackSpec,
   otherServices: readonly ServiceSpec[],
@@ -137,7 +137,10 @@ function missingDependencyWarnings(services: readonly ServiceSpec[], deployed: r
   );
 }
 
-/** Replaces folders, image names and secret names in the specification with what the cluster has stored for them. */
+/**
+ * Resolves the specification's references: local folders to volumes, image names to stored images, and secret names to
+ * their stored values.
+ */
 function resolveStack(
   state: State,
   desired: StackSpec,
@@ -200,7 +203,9 @@ export function removeStack(input: {
     const removedVolumes = volumes
       .filter(({ name }) => !input.keptVolumes?.includes(name))
       .filter((volume) =>
-        input.volumes === "unshared" ? !volume.external && otherUserOf(deploy, volume) === undefined : input.volumes,
+        input.volumes === "unshared"
+          ? !volume.external && findMountingServiceOutsideStack(deploy, volume) === undefined
+          : input.volumes,
       );
     const keptNames = volumes.filter((volume) => !removedVolumes.includes(volume)).map(({ name }) => name);
     deploySecrets(deploy, [], [], removedVolumes);

@@ -20,8 +20,8 @@ import { type DeployContext, nameTakenError, isOwnedByAnother, addStepWithEvent,
 import { mountsVolume } from "../volumes/volume-users.ts";
 
 /**
- * Creates or updates a volume. `settingsStack` records which stack set the backup and replica settings of a volume that
- * it does not own.
+ * Creates or updates a volume. For a volume that no stack owns, `settingsStack` records which stack manages its backup
+ * and replica settings.
  */
 export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
   const existing = [...deploy.state.volume.values()].find((volume) => volume.name === spec.name);
@@ -72,12 +72,15 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
   }
   deploy.changeSet.replace("volume", existing, next);
   for (const perReplicaVolume of perReplicaVolumesOf(deploy.state, existing))
-    deploy.changeSet.replace("volume", perReplicaVolume, withSettings(claimed(perReplicaVolume, next), next));
+    deploy.changeSet.replace("volume", perReplicaVolume, withSettings(withOwnerStack(perReplicaVolume, next), next));
   addStepWithEvent(deploy, "update", "volume", existing, describeSettingsChange(existing, next));
 }
 
-/** Gives an unclaimed per-replica volume the owner of its template. */
-function claimed(volume: Volume, { stack }: VolumeSpec): Volume {
+/**
+ * Assigns a per-replica volume that has no owning stack yet (`isUnclaimed`) to the stack of the volume definition that
+ * it was created from.
+ */
+function withOwnerStack(volume: Volume, { stack }: VolumeSpec): Volume {
   const { isUnclaimed, ...rest } = volume;
   return isUnclaimed === true && stack !== undefined ? { ...rest, stack } : volume;
 }
@@ -108,13 +111,13 @@ function checkSettingsOwner({ state, stack, warnings }: DeployContext, existing:
 }
 
 /** Returns a service of another stack that mounts the volume, if there is one. */
-export function otherUserOf({ state, stack }: DeployContext, volume: Volume): Service | undefined {
+export function findMountingServiceOutsideStack({ state, stack }: DeployContext, volume: Volume): Service | undefined {
   return [...state.service.values()].find((service) => service.stack !== stack && mountsVolume(state, service, volume));
 }
 
 /** Removes a volume together with its stack. Returns warnings about data that cannot be deleted. */
 export function removeStackVolume(deploy: DeployContext, volume: Volume): readonly string[] {
-  const mountingService = otherUserOf(deploy, volume);
+  const mountingService = findMountingServiceOutsideStack(deploy, volume);
   if (mountingService !== undefined) {
     throw new DavitError("in_use", `cannot remove volume ${volume.name}: service ${mountingService.name} mounts it`, {
       hint: "keep the volumes, or remove that service first",
@@ -126,20 +129,20 @@ export function removeStackVolume(deploy: DeployContext, volume: Volume): readon
     addStepWithEvent(deploy, "remove", "volume", volume, "its data stays, because it is external");
     return [];
   }
-  const {
-    changes,
-    deletingNodeNames: deletedOn,
-    outdatedNodeNames: keptOn,
-  } = planDataDeletion(deploy.state, volume, deploy.context.nowMs);
+  const { changes, deletingNodeNames, outdatedNodeNames } = planDataDeletion(
+    deploy.state,
+    volume,
+    deploy.context.nowMs,
+  );
   for (const change of changes) deploy.changeSet.change(change);
   addStepWithEvent(
     deploy,
     "remove",
     "volume",
     volume,
-    deletedOn.length === 0 ? "" : `its data on ${deletedOn.join(", ")} is deleted`,
+    deletingNodeNames.length === 0 ? "" : `its data on ${deletingNodeNames.join(", ")} is deleted`,
   );
-  return keptOn.map(
+  return outdatedNodeNames.map(
     (node) =>
       `volume ${volume.name}: its data stays on ${node}, whose agent is too old to delete it: on that host, run docker volume rm ${volume.name}`,
   );

@@ -34,7 +34,7 @@ export function serviceWarnings(state: State, services: readonly ServiceSpec[]):
   ];
 }
 
-/** Warns of backups that cannot work once the deployment's `changes` are applied. */
+/** Warns about volume backups that will not work once the deployment's `changes` are applied. */
 export function backupWarnings(before: State, changes: readonly Change[], spec: StackSpec): readonly string[] {
   const names = new Set(spec.volumes.filter(({ backup }) => backup !== undefined).map(({ name }) => name));
   if (names.size === 0) return [];

@@ -1,5 +1,5 @@
-// Handles previews: stacks that remove themselves at a set time, together with their own volumes. A stack has no record
-// of its own, so each of a preview's services and volumes carries the time. Pure.
+// Handles previews: temporary stacks that are removed automatically, together with their own (non-external) volumes. A
+// stack has no record, so the expiry time is stored on each of the preview's services and volumes. Pure.
 
 import type { DeployStepView } from "../../../contract/stacks.ts";
 import { DavitError } from "../../model/errors.ts";
@@ -10,10 +10,13 @@ import { ChangeSet } from "../change-set.ts";
 import { type Command, type CommandOutcome, unchanged } from "../command.ts";
 import { type DeployResult, removeStack } from "./deploy-stack.ts";
 
-/** The lifetime that a deployment requests. Undefined keeps a preview's time; "never" makes it an ordinary stack. */
+/**
+ * The lifetime that a deployment requests, in milliseconds. Undefined leaves the expiry time unchanged, and "never"
+ * turns a preview into an ordinary stack.
+ */
 export type Lifetime = number | "never" | undefined;
 
-/** Returns the time at which each preview is removed, by the name of its stack. */
+/** Returns the expiry time of each preview, keyed by stack name. */
 export function previewExpiries(state: State): ReadonlyMap<string, number> {
   const expiries = new Map<string, number>();
   for (const records of [state.service, state.volume])
@@ -24,8 +27,9 @@ export function previewExpiries(state: State): ReadonlyMap<string, number> {
 }
 
 /**
- * Wraps the deployment of `spec` so that it creates, renews or ends a preview. Throws `conflict` if the stack exists and
- * is no preview, and `invalid_input` if a preview would get a volume that is not its own.
+ * Wraps a deployment so that it also creates a preview, renews it, or makes it permanent. Throws `conflict` if an
+ * ordinary stack with this name exists. Throws `invalid_input` if a volume has a custom name, because it may hold
+ * unrelated data that the expiry would delete.
  */
 export function withLifetime<Result extends DeployResult>(
   spec: Pick<StackSpec, "name" | "volumes">,
@@ -38,7 +42,7 @@ export function withLifetime<Result extends DeployResult>(
       lifetimeMs === "never" ? undefined : lifetimeMs === undefined ? previousMs : context.nowMs + lifetimeMs;
     if (previousMs === undefined && expiresAtMs === undefined) return deploy(state, context);
     if (previousMs === undefined) checkIsNew(state, spec.name);
-    if (expiresAtMs !== undefined) checkOwnVolumes(spec);
+    if (expiresAtMs !== undefined) checkNoCustomVolumeNames(spec);
     const outcome = withExpiry(state, spec.name, expiresAtMs, deploy(state, context));
     if (expiresAtMs === undefined) {
       const warnings = [
@@ -61,12 +65,12 @@ function checkIsNew(state: State, stack: string): void {
   });
 }
 
-function checkOwnVolumes({ name: stack, volumes }: Pick<StackSpec, "name" | "volumes">): void {
-  const named = volumes.find(({ name, external }) => !external && !name.startsWith(`${stack}_`));
-  if (named === undefined) return;
+function checkNoCustomVolumeNames({ name: stack, volumes }: Pick<StackSpec, "name" | "volumes">): void {
+  const customNamedVolume = volumes.find(({ name, external }) => !external && !name.startsWith(`${stack}_`));
+  if (customNamedVolume === undefined) return;
   throw new DavitError(
     "invalid_input",
-    `cannot deploy the preview ${stack}: its volume has the fixed name ${named.name}, so it may hold other data, and a preview deletes its volumes`,
+    `cannot deploy the preview ${stack}: its volume has the fixed name ${customNamedVolume.name}, so it may hold other data, and a preview deletes its volumes`,
     { hint: "remove the volume's name: from the file. To use existing data and keep it, set external: true" },
   );
 }
@@ -75,29 +79,30 @@ function ownVolumes(state: State, stack: string): readonly Volume[] {
   return [...state.volume.values()].filter((volume) => volume.stack === stack && !volume.external);
 }
 
-/** Extends a deployment's changes, so that all services and own volumes of the stack have this expiry. */
+/** Adds changes to `outcome` that set this expiry time on the stack's services and own volumes. Undefined clears it. */
 function withExpiry<Result>(
   state: State,
   stack: string,
   expiresAtMs: number | undefined,
   outcome: CommandOutcome<Result>,
 ): CommandOutcome<Result> {
-  const stamp = <Record extends Service | Volume>({ expiresAtMs: _previous, ...record }: Record): Record =>
+  const setExpiry = <Record extends Service | Volume>({ expiresAtMs: _previous, ...record }: Record): Record =>
     (expiresAtMs === undefined ? record : { ...record, expiresAtMs }) as Record;
   const changedIds = new Set(outcome.changes.map((change) => (change.op === "put" ? change.record.id : change.id)));
   const isOutdated = (record: Service | Volume): boolean =>
     record.stack === stack && record.expiresAtMs !== expiresAtMs && !changedIds.has(record.id);
   const others = new ChangeSet();
   for (const service of state.service.values())
-    if (isOutdated(service)) others.replace("service", service, stamp(service));
+    if (isOutdated(service)) others.replace("service", service, setExpiry(service));
   for (const volume of ownVolumes(state, stack))
-    if (isOutdated(volume)) others.replace("volume", volume, stamp(volume));
+    if (isOutdated(volume)) others.replace("volume", volume, setExpiry(volume));
   const { changes: otherChanges, preconditions } = others.finish(undefined);
   const changes = outcome.changes.map((change): Change => {
     if (change.op !== "put") return change;
-    if (change.kind === "service" && change.record.stack === stack) return { ...change, record: stamp(change.record) };
+    if (change.kind === "service" && change.record.stack === stack)
+      return { ...change, record: setExpiry(change.record) };
     const isOwnVolume = change.kind === "volume" && change.record.stack === stack && !change.record.external;
-    return isOwnVolume ? { ...change, record: stamp(change.record) } : change;
+    return isOwnVolume ? { ...change, record: setExpiry(change.record) } : change;
   });
   return {
     ...outcome,
@@ -106,12 +111,12 @@ function withExpiry<Result>(
   };
 }
 
-/** Removes a preview if its time has come. External volumes stay, and so do volumes that another stack mounts. */
+/** Removes a preview if it has expired. External volumes and volumes that another stack mounts are kept. */
 export function removeExpiredPreview(stack: string): Command<undefined> {
   return (state, context) => {
     if ((previewExpiries(state).get(stack) ?? Infinity) > context.nowMs) return unchanged(undefined);
     const removal = removeStack({ name: stack, volumes: "unshared" })(state, context);
-    // The volumes that stay become ordinary volumes.
+    // Clear the expiry time of the volumes that are kept.
     const outcome = withExpiry(state, stack, undefined, removal);
     const message = [
       `preview ${stack} has expired`,

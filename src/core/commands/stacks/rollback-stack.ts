@@ -14,7 +14,7 @@ import type { DeployResult } from "./deploy-stack.ts";
 import { byName } from "./deployment.ts";
 import { describeSpecChange, joinDifferences } from "./describe-change.ts";
 
-/** Throws `not_found` for an unknown stack, and `conflict` if no service can return. */
+/** Throws `not_found` for an unknown stack, and `conflict` if no service can be rolled back. */
 export function rollbackStack(name: string): Command<DeployResult> {
   return (state, context) => {
     const deployed = servicesWithLastDeployment(state, name);

@@ -1,6 +1,6 @@
-// Tracks the repositories whose backups are known to be earlier states of a volume's data. A volume that is new to a
-// repository with backups must not be backed up there: its snapshot would become the newest one, and retention would
-// remove the backups that the user may be about to restore. Pure.
+// Tracks which backup repositories a volume owns. It owns a repository if the backups there are earlier states of its
+// data. A new volume must not be backed up to a repository that already has backups under its name: its snapshot would
+// become the newest one, and retention would remove the backups that the user may be about to restore. Pure.
 
 import { isBackupRefusal } from "../../facts/volume-backups.ts";
 import type { VolumeId } from "../../model/ids.ts";
@@ -23,7 +23,7 @@ function isSameRepository(a: string, b: string): boolean {
   return a.replace(/\/+$/, "") === b.replace(/\/+$/, "");
 }
 
-/** Returns the ID of the last backup, unless the volume's data was given up since. */
+/** Returns the ID of the last backup, unless the user has abandoned the data that it was made from. */
 function lastOwnSnapshot(record: VolumeBackup): string | undefined {
   return record.usedSettings !== undefined && ownsRepository(record, record.usedSettings.repository)
     ? record.lastBackup?.snapshot
@@ -36,7 +36,7 @@ function withOwnRepository(record: VolumeBackup, repository: string): VolumeBack
 }
 
 /**
- * Records the ownership before the first backup, so that a repeated run does not take its own snapshot for another
+ * Records the ownership before the first backup, so that a retry does not mistake its own snapshot for another
  * volume's. `newestSnapshot` is the newest complete one that the repository already has.
  */
 export function claimRepository(
@@ -66,7 +66,7 @@ export function foreignBackupsRefusal(
   return `the volume is new to davit, but ${repository} has ${found} of an earlier ${volume}, which a new one could push out. If the volume lacks that data: davit volume restore ${volume} --from ${repository}. If it has the right data, as after a restore of the coordinator: davit volume backup ${volume} --force`;
 }
 
-/** Returns the changes for a volume that gives up its data, and goes on with an empty volume or older data. */
+/** Returns the changes that end a volume's ownership, because it continues with empty or older data. */
 export function disownRepositories(state: State, id: VolumeId): readonly Change[] {
   const record = state.volumeBackup.get(id);
   return record === undefined ? [] : [put({ ...record, ownRepositories: [] })];

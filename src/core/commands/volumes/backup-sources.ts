@@ -14,8 +14,8 @@ import { PASSWORD_SECRET } from "./backup-secrets.ts";
 export type BackupSourceInput = Partial<BackupSource>;
 
 /**
- * Completes the source for the volume `name`. Missing parts come from the settings of the volume that made the backups
- * or, if that no longer exists, of the volume `name`. Throws `invalid_input` if there is no valid repository.
+ * Fills in the settings for restoring into the volume `name`. Missing settings come from the volume that was backed up
+ * or, if that no longer exists, from the volume `name`. Throws `invalid_input` if there is no valid repository.
  */
 export function resolveBackupSource(state: State, name: string, input: BackupSourceInput): BackupSource {
   const { volume = name } = input;

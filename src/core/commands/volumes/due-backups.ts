@@ -1,6 +1,6 @@
-// Starts scheduled volume backups when they are due, and decides whether a run can proceed now. A run and the
-// schedule's next time are saved in one transaction. If several scheduled times were missed, only one run is started.
-// Pure.
+// Starts scheduled volume backups when they are due, and decides whether a run (a backup, verification or restore) can
+// proceed now. A run and the schedule's next time are saved in one transaction. If several scheduled times were missed,
+// only one run is started. Pure.
 
 import { withoutExpiredFailure } from "../../facts/volume-backups.ts";
 import { transferOf, uncopyableReason } from "../../facts/volume-transfers.ts";
@@ -96,7 +96,7 @@ function advanceSchedules(
     const isDue = due !== undefined && due.schedule === next?.schedule && (due.atMs ?? Infinity) <= nowMs;
     if (isDue && record.run !== undefined) continue;
     const { [kind]: _before, ...otherDueTimes } = record.nextRuns ?? {};
-    const { nextRuns: _due, ...rest } = record;
+    const { nextRuns: _nextRuns, ...rest } = record;
     const dueTimes = next === undefined ? otherDueTimes : { ...otherDueTimes, [kind]: next };
     record = { ...rest, ...(Object.keys(dueTimes).length === 0 ? {} : { nextRuns: dueTimes }) };
     if (isDue && (kind === "backup" || record.lastBackup !== undefined))
@@ -129,12 +129,12 @@ function nextDue(
 function markIfOverdue({ worldOf, nowMs }: DueBackupsInput, state: State, record: VolumeBackup): VolumeBackup {
   const { run } = record;
   if (run?.isScheduled !== true || run.isOverdue === true || nowMs - run.sinceMs < OVERDUE_MS) return record;
-  if (stageOfBackup(worldOf(state), record, run).kind !== "wait") return record;
+  if (backupReadiness(worldOf(state), record, run).kind !== "wait") return record;
   return { ...record, run: { ...run, isOverdue: true } };
 }
 
-/** The next action for a backup run: proceed, wait or fail. */
-export type BackupStage =
+/** Whether a backup run can proceed now, must wait, or must fail. */
+export type BackupReadiness =
   | {
       readonly kind: "proceed";
       readonly volume: Volume;
@@ -147,7 +147,7 @@ export type BackupStage =
   /** The run is impossible, and waiting would not help. */
   | { readonly kind: "fail"; readonly reason: string };
 
-export function stageOfBackup(world: World, record: VolumeBackup, run: BackupRun): BackupStage {
+export function backupReadiness(world: World, record: VolumeBackup, run: BackupRun): BackupReadiness {
   const { state } = world;
   const volume = state.volume.get(record.id);
   if (volume === undefined) return fail("the volume was removed");
@@ -157,22 +157,25 @@ export function stageOfBackup(world: World, record: VolumeBackup, run: BackupRun
   const [nodeId, ...otherNodeIds] = run.nodeId === undefined ? nodeIds : [run.nodeId];
   if (nodeId === undefined) return fail("no node has its data yet");
   if (otherNodeIds.length > 0) return fail(`it has separate data on each of ${nodeIds.length} nodes`);
-  // Backups of superseded data would displace good ones.
+  // Wait while it is unclear which node has the newest data (a "hold"). Backups of outdated data could push good ones
+  // out of the repository.
   const hold = volumeHold(state, volume);
   if (hold !== undefined && run.kind === "backup") return { kind: "wait", reason: hold.reason };
   if (transferOf(state, record.id) !== undefined)
     return { kind: "wait", reason: "a transfer of its data is in progress" };
-  if (run.kind === "backup") return repositoryStage(world, record, nodeId, "write");
-  const stage =
+  if (run.kind === "backup") return repositoryReadiness(world, record, nodeId, "write");
+  const readiness =
     run.source === undefined
-      ? repositoryStage(world, record, nodeId, "read")
-      : accessStage(world, record, nodeId, { ...volume, backup: run.source });
-  // Waiting for the upgrade would keep the scheduled backups from starting.
-  const outdated = stage.kind === "proceed" ? outdatedNodeOf(state, stage) : undefined;
-  return outdated === undefined ? stage : fail(`the agent of ${outdated.name} is too old for this: run davit upgrade`);
+      ? repositoryReadiness(world, record, nodeId, "read")
+      : accessReadiness(world, record, nodeId, { ...volume, backup: run.source });
+  // Fail instead of waiting for an agent upgrade, because a waiting run would block the scheduled backups.
+  const outdated = readiness.kind === "proceed" ? outdatedNodeOf(state, readiness) : undefined;
+  return outdated === undefined
+    ? readiness
+    : fail(`the agent of ${outdated.name} is too old for this: run davit upgrade`);
 }
 
-/** Returns the first of the nodes whose agent cannot run backups itself. */
+/** Returns the volume's node or the repository's node if its agent is too old to run backup operations. */
 export function outdatedNodeOf(
   { nodeStatus }: State,
   { node, repositoryNode }: { readonly node: Node; readonly repositoryNode?: Node | undefined },
@@ -183,56 +186,58 @@ export function outdatedNodeOf(
 }
 
 /** Decides whether a node can access a volume's backup repository now. */
-export function repositoryStage(
+export function repositoryReadiness(
   world: World,
   record: VolumeBackup,
   nodeId: NodeId,
   access: "read" | "write",
-): BackupStage {
+): BackupReadiness {
   const volume = world.state.volume.get(record.id);
   if (volume === undefined) return fail("the volume was removed");
-  if (access === "write") return accessStage(world, record, nodeId, volume);
-  const stages = readStages(world, record, nodeId, volume).map(({ stage }) => stage);
-  const stageOfKind = (kind: BackupStage["kind"]): BackupStage | undefined =>
-    stages.find((stage) => stage.kind === kind);
+  if (access === "write") return accessReadiness(world, record, nodeId, volume);
+  const readinessResults = readableRepositoryCandidates(world, record, nodeId, volume).map(
+    ({ readiness }) => readiness,
+  );
+  const firstOfKind = (kind: BackupReadiness["kind"]): BackupReadiness | undefined =>
+    readinessResults.find((readiness) => readiness.kind === kind);
   return (
-    stageOfKind("proceed") ??
-    stageOfKind("wait") ??
-    accessStage(world, record, nodeId, withReadSettings(volume, record))
+    firstOfKind("proceed") ??
+    firstOfKind("wait") ??
+    accessReadiness(world, record, nodeId, withReadSettings(volume, record))
   );
 }
 
 /**
- * Returns the repositories that may have a volume's backups, each with the next action for reading it. If the Compose
- * file has changed the repository, there are two: first the one of the last backup, then the new one, to which the user
- * may have moved the backups.
+ * Returns the repositories that may hold a volume's backups, each with whether it can be read now. If the Compose file
+ * has changed the repository, there are two: first the one that received the last backup, then the new one, because the
+ * user may have moved the backups there.
  */
-export function readStages(
+export function readableRepositoryCandidates(
   world: World,
   record: VolumeBackup,
   nodeId: NodeId,
   volume: Volume,
-): readonly { readonly name: string; readonly stage: BackupStage }[] {
+): readonly { readonly name: string; readonly readiness: BackupReadiness }[] {
   const configured = withReadSettings(volume, record);
   const name = repositoryOf(configured, record) ?? "";
-  const current = { name, stage: accessStage(world, record, nodeId, configured) };
+  const current = { name, readiness: accessReadiness(world, record, nodeId, configured) };
   const { usedSettings } = record;
   if (usedSettings === undefined || usedSettings.repository === name) return [current];
-  const stage = accessStage(world, record, nodeId, { ...volume, backup: usedSettings });
-  return [{ name: `${usedSettings.repository} (has the last backup)`, stage }, current];
+  const readiness = accessReadiness(world, record, nodeId, { ...volume, backup: usedSettings });
+  return [{ name: `${usedSettings.repository} (has the last backup)`, readiness }, current];
 }
 
-function accessStage(world: World, record: VolumeBackup, nodeId: NodeId, volume: Volume): BackupStage {
-  const route = routeToRepository(world, nodeId, repositoryOf(volume, record));
-  return route.kind === "proceed" ? { ...route, volume } : route;
+function accessReadiness(world: World, record: VolumeBackup, nodeId: NodeId, volume: Volume): BackupReadiness {
+  const reachability = checkRepositoryReachable(world, nodeId, repositoryOf(volume, record));
+  return reachability.kind === "proceed" ? { ...reachability, volume } : reachability;
 }
 
 /** Decides whether a node can reach a repository now. */
-export function routeToRepository(
+export function checkRepositoryReachable(
   { state, presence }: World,
   nodeId: NodeId,
   repositoryText: string | undefined,
-): Omit<Extract<BackupStage, { kind: "proceed" }>, "volume"> | Exclude<BackupStage, { kind: "proceed" }> {
+): Omit<Extract<BackupReadiness, { kind: "proceed" }>, "volume"> | Exclude<BackupReadiness, { kind: "proceed" }> {
   const node = state.node.get(nodeId);
   if (node === undefined) return fail("the node with its data was removed");
   const repository = repositoryText === undefined ? undefined : parseRepository(repositoryText);
@@ -254,6 +259,6 @@ export function chooseReaderNode({ state, presence }: World, id: VolumeBackup["i
   return readyNodes.find((node) => nodeIds.includes(node.id)) ?? readyNodes[0];
 }
 
-function fail(reason: string): Extract<BackupStage, { kind: "fail" }> {
+function fail(reason: string): Extract<BackupReadiness, { kind: "fail" }> {
   return { kind: "fail", reason };
 }

@@ -1,5 +1,6 @@
-// Tracks volume data when a node is removed and when its host rejoins. Data belongs to the host, not to the node ID. So
-// the record of a removed node is kept while a volume has data there, and its host is recognised when it rejoins. Pure.
+// Tracks volume data when a node is removed and when its host rejoins. Data belongs to the host, not to the node ID, so
+// the record of a removed node is kept while a volume has data there, and the host is recognised when it rejoins. A
+// volume's "pin" is the record of which nodes hold its data. Pure.
 
 import { type Lineage, nextLineage } from "../../model/data-history.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -29,8 +30,8 @@ export function volumesOnlyOn(state: State, id: NodeId): readonly Volume[] {
 
 /**
  * Whether only this node has the volume's data. Being pinned to the node is not enough: the volume must have been
- * created there. There are two exceptions, because their data may have existed on the node before: external volumes,
- * and volumes that were moved or reassigned to the node.
+ * created there. That is not required of external volumes and of volumes that were moved or reassigned to the node,
+ * because their data may already have been there.
  */
 function isOnlyOn(
   state: State,
@@ -96,8 +97,9 @@ export function putPin({ createdOnNodeIds = [], staleNodeIds = [], ...pin }: Vol
 }
 
 /**
- * Starts a new generation of a volume's data on node `to`, or on no node yet. It supersedes the pin's generation and the
- * `reported` ones, so the data on all other nodes becomes stale.
+ * Pins a volume to node `to` (or to no node yet), and marks its data on all other nodes as stale. The data gets a new
+ * generation ID. Its `lineage`, the history of these IDs, records that it supersedes the pin's earlier generations and
+ * those in `reported`.
  */
 export function repin(
   {
@@ -138,7 +140,7 @@ export function isRemovedNodeNeeded(
 ): boolean {
   if (cleanup !== undefined) return true;
   if ([...state.volumePin.values()].some((pin) => nodeIdsOf(pin).has(id))) return true;
-  return [...state.volumeDeletion.values()].some(({ targets: targets }) => targets.some(({ nodeId }) => nodeId === id));
+  return [...state.volumeDeletion.values()].some(({ targets }) => targets.some(({ nodeId }) => nodeId === id));
 }
 
 /** The properties by which a joining host is recognised. */
@@ -176,7 +178,7 @@ export function volumesOnRemovedNodes(state: State): readonly string[] {
     const pin = state.volumePin.get(id);
     return pin !== undefined && [...nodeIdsOf(pin)].some(isRemoved);
   });
-  const pendingDeletions = [...state.volumeDeletion.values()].filter(({ targets: targets }) =>
+  const pendingDeletions = [...state.volumeDeletion.values()].filter(({ targets }) =>
     targets.some(({ nodeId }) => isRemoved(nodeId)),
   );
   return [...new Set([...pinnedVolumes.map(({ name }) => name), ...pendingDeletions.map(({ id }) => id)])].sort();
@@ -231,7 +233,7 @@ export function recoverData(
       return volumes.get(deletion.id) === false ? [] : [{ ...target, nodeId: id }];
     });
     if (deletion.targets.some(({ nodeId }) => nodeId === removedNode.id))
-      changes.push(...putDeletion({ ...deletion, targets: targets }));
+      changes.push(...putDeletion({ ...deletion, targets }));
   }
   // The join has cleaned the host.
   const { cleanup: _cleanup, ...rest } = removedNode;

@@ -1,6 +1,6 @@
-// Promotes a volume replica when the node with the primary data is lost, so that services start from the replica. This
-// happens on request, or automatically if the replica is recent enough. The data on the lost node remains as stale data
-// and is never reused automatically. Pure.
+// Promotes a volume replica (a standby copy on a second node) when the node with the primary data is lost, so that
+// services start from the replica. This happens on request, or automatically if the replica is recent enough. The data
+// on the lost node remains as stale data and is never reused automatically. Pure.
 
 import { isLost } from "../../facts/nodes.ts";
 import { formatSpan } from "../../facts/rollouts.ts";
@@ -26,7 +26,8 @@ const AUTO_PROMOTE_DELAY_MS = 300_000;
 
 /**
  * Promotes the replica on request. Throws `conflict` if there is no complete replica or the primary data is available,
- * and `unavailable` if the replica cannot be used now. `isPrimaryGone` means that its node has just reported it gone.
+ * and `unavailable` if the replica cannot be used now. `isPrimaryGone` means that the primary node has just reported
+ * that its data is missing.
  */
 export function promoteVolumeReplica(
   ref: string,
@@ -67,11 +68,11 @@ function promotionBlocker(
 ): string | undefined {
   const name = nodeName(world.state, nodeId);
   if (world.presence.get(nodeId) !== "ready") return `${name} does not answer`;
-  const hold = volumeIds
+  const volumeBlocker = volumeIds
     .flatMap((id) => world.state.volume.get(id) ?? [])
     .map((volume) => volumeHold(world.state, volume))
     .find(Boolean);
-  if (hold !== undefined) return hold.reason;
+  if (volumeBlocker !== undefined) return volumeBlocker.reason;
   if (stagedAtMs !== undefined) return `it is being replaced by a newer copy on ${name}: try again in a moment`;
   return targetNodeProblem(world, nowMs, volumeIds, nodeId);
 }
@@ -107,14 +108,14 @@ export function shouldAutoPromote(world: World, replica: VolumeReplica, nowMs: n
 }
 
 /**
- * Pins the volumes to the replica's node. In the pin, `createdOnNodeIds` records that they exist there, `staleNodeIds`
- * lists the previous nodes, whose data is now stale, and `hasReplacedData` records that earlier data was abandoned.
+ * Reassigns the volumes to the replica's node, marks their data on the previous nodes as stale, and stops their tasks
+ * there. A volume's pin is the record of which nodes hold its data.
  */
 function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOutcome<void> {
   const { id, volumeIds, nodeId } = replica;
   const changeSet = new ChangeSet();
   changeSet.change({ op: "delete", kind: "volumeReplica", id });
-  const age = formatSpan(Math.round((replicationLagMs(state, replica, nowMs) ?? 0) / 1_000) * 1_000);
+  const lagText = formatSpan(Math.round((replicationLagMs(state, replica, nowMs) ?? 0) / 1_000) * 1_000);
   for (const volumeId of volumeIds) {
     const volume = state.volume.get(volumeId);
     const pin = state.volumePin.get(volumeId);
@@ -128,7 +129,7 @@ function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOu
     stopTasksOnOtherNodes(state, changeSet, volume, nodeId, nowMs);
     const { name } = volume;
     const lostNodeNames = pin.nodeIds.map((lostNodeId) => nodeName(state, lostNodeId)).join(", ");
-    const message = `volume ${name} continues from its copy on ${nodeName(state, nodeId)}: data written in the last ${age} is ${pin.isMissing === true ? "lost" : `only on ${lostNodeNames}`}`;
+    const message = `volume ${name} continues from its copy on ${nodeName(state, nodeId)}: data written in the last ${lagText} is ${pin.isMissing === true ? "lost" : `only on ${lostNodeNames}`}`;
     changeSet.event({ type: "volume.promoted", subject: { kind: "volume", id: volumeId, name }, message });
   }
   return changeSet.finish(undefined);

@@ -1,5 +1,5 @@
-// Records the data that an activation has replaced on a node. That data becomes a separate, unused volume on the same
-// node, so the usual commands can list, export and delete it. Pure.
+// Keeps track of a volume's previous data after an import, restore or move has replaced it on a node. The previous data
+// becomes a separate, unused volume on the same node, so the usual commands can list, export and delete it. Pure.
 
 import type { NodeId, VolumeId } from "../../model/ids.ts";
 import type { Volume } from "../../model/records.ts";
@@ -21,7 +21,7 @@ export type ReplacedData = {
   readonly atMs: number;
 };
 
-/** `originalName` names the original volume, and `createdOnNodeIds` records that the data exists on the node. */
+/** Creates the volume record for the replaced data, and records that this data is on the given node. */
 export function recordReplacedData(
   changeSet: ChangeSet,
   original: Pick<Volume, "name" | "stack">,

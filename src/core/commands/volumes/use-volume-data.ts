@@ -1,5 +1,5 @@
-// Defines the command that brings stale data back: an old copy on another node, or data that was replaced. The data that
-// was in use becomes stale data in turn, so the command can be undone. Pure.
+// Defines the command that switches a volume back to stale data: an old copy on another node, or data that an import or
+// a restore replaced. The data that was in use is kept as stale data, so the command can be undone. Pure.
 
 import { volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { volumeHold } from "../../facts/volume-holds.ts";
@@ -119,7 +119,10 @@ function useOldCopy(
   return changeSet.finish(volume);
 }
 
-/** Replaced data returns as an import does, with the volume that holds it in the place of the staging volume. */
+/**
+ * Brings replaced data back like an import. The volume that holds the replaced data serves as the import's staging
+ * volume.
+ */
 function useReplacedData(
   state: State,
   { nowMs, newId }: CommandContext,

@@ -28,7 +28,7 @@ export type BackUpInput = BackupCommandInput & {
   /** The repository, if the Compose file sets none. Defaults to the one used last. */
   readonly repository?: string | undefined;
   readonly node?: string | undefined;
-  /** Back up even if the volume is empty, or new to a repository that has backups. */
+  /** Back up even if the volume is empty, or if the repository already has backups that this volume did not make. */
   readonly force?: boolean | undefined;
 };
 
@@ -91,7 +91,10 @@ export type RestoreInput = BackupCommandInput & {
   readonly isConnected: (id: NodeId) => boolean;
 };
 
-/** Creates the volume `ref` and requests its restore. A stack that declares the volume later adopts it. */
+/**
+ * Creates a volume named `ref` and requests a restore into it. If a stack later declares a volume with that name, it
+ * becomes the owner.
+ */
 export function restoreNewVolume(input: RestoreInput & { readonly source: BackupSource }): Command<Volume> {
   return (state, context) => {
     if ([...state.volume.values()].some(({ name }) => name === input.ref)) return restoreVolume(input)(state, context);
@@ -234,7 +237,7 @@ export type CompletedBackup = FinishedRun & {
   readonly bytes: number;
   /** A summary for the event, like "2 MiB of 10 MiB were new". */
   readonly description: string;
-  /** The parts of the settings that had no effect, such as a `before` command that did not run. */
+  /** Warnings about settings that had no effect, such as a `before` command that did not run. */
   readonly warnings?: readonly string[];
   /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
   readonly untaggedSnapshotIds?: readonly string[];
@@ -261,7 +264,8 @@ export function recordBackup(backup: CompletedBackup): Update {
       repositoryCheck,
       ...rest
     } = withoutRun(backupOf(state, id), runId, "backup");
-    const before = rest.usedSettings?.repository === usedSettings.repository ? rest : withoutDamage(rest);
+    const before =
+      rest.usedSettings?.repository === usedSettings.repository ? rest : withoutRepositoryDamageFailures(rest);
     const record = {
       ...before,
       ...(repositoryCheck && { repositoryCheck: { key: repositoryCheck.key, atMs: nowMs } }),
@@ -285,7 +289,7 @@ export function recordBackup(backup: CompletedBackup): Update {
 }
 
 /** Returns the record without the failures that a damaged repository caused. */
-function withoutDamage({ lastFailures = {}, ...rest }: VolumeBackup): VolumeBackup {
+function withoutRepositoryDamageFailures({ lastFailures = {}, ...rest }: VolumeBackup): VolumeBackup {
   const others = Object.entries(lastFailures).filter(([, { message }]) => !isRepositoryDamage(message));
   return others.length === 0 ? rest : { ...rest, lastFailures: Object.fromEntries(others) };
 }
@@ -302,8 +306,9 @@ export function recordVerification({ id, runId, nowMs, files, bytes }: Completed
 }
 
 /**
- * Records that the restored data is in the staging volume. The volume's services then stop until the data is in place.
- * `repository` is set if the backup is from the folder with this volume's name.
+ * Records that a restore has finished downloading into a temporary (staging) volume. The volume's services then stop
+ * until that data is swapped in. `repository` is set if the backup came from this volume's own folder in that
+ * repository.
  */
 export function recordRestoreStaged(
   {
@@ -377,7 +382,8 @@ export function recordRunFailure({ id, runId, nowMs }: FinishedRun, message: str
     if (run?.id !== runId) return unchanged(undefined);
     const volume = state.volume.get(id);
     const earlierSpan = failedSpanOf(stored, volume?.createdAtMs ?? run.sinceMs);
-    // A backup writes only to a repository that the volume owns. The snapshots in any other are not its failures.
+    // A backup writes only to a repository that this volume owns. Snapshots in any other repository must not be
+    // attributed to this failure.
     const madeNoSnapshot = run.kind === "backup" && !ownsRepository(stored, repositoryOf(volume ?? {}, stored) ?? "");
     const failedSpan = madeNoSnapshot ? earlierSpan : { fromMs: earlierSpan?.fromMs ?? run.sinceMs, untilMs: nowMs };
     const before = run.kind === "backup" && failedSpan !== undefined ? { ...stored, failedSpan } : stored;

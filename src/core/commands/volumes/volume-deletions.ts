@@ -9,7 +9,7 @@ import type { State, World } from "../../model/world.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 
-/** The first protocol version that supports commands. Older agents cannot run commands, so they cannot delete data. */
+/** The first protocol version in which agents can run host commands, which deleting data requires. */
 export const FIRST_PROTOCOL_WITH_COMMANDS = 2;
 
 export type DeletionPlan = {
@@ -74,7 +74,7 @@ export function planDeletionOn(
   const { name, stack } = volume;
   const record: VolumeDeletion = {
     id: name,
-    targets: targets,
+    targets,
     requestedAtMs: nowMs,
     ...(stack === undefined ? {} : { stack }),
   };
@@ -101,10 +101,10 @@ export function removeNodeFromDeletion(
   shouldKeep: (target: PendingDataDeletion) => boolean = () => false,
 ): readonly Change[] {
   const targets = deletion.targets.filter((target) => target.nodeId !== id || shouldKeep(target));
-  return targets.length === deletion.targets.length ? [] : putDeletion({ ...deletion, targets: targets });
+  return targets.length === deletion.targets.length ? [] : putDeletion({ ...deletion, targets });
 }
 
-/** Records that a node no longer has data of a removed volume. `isDeleted` is true if it had any. */
+/** Records that a node no longer has data of a removed volume. `isDeleted` is true if there was data to delete. */
 export function recordDataDeleted(
   volume: string,
   nodeId: NodeId,
@@ -137,7 +137,7 @@ export function recordDeletionFailure(
     if (deletion === undefined || target === undefined || target.failure === failure) return unchanged(undefined);
     const targets = deletion.targets.map((entry) => (entry === target ? { ...target, failure } : entry));
     const changeSet = new ChangeSet();
-    for (const change of putDeletion({ ...deletion, targets: targets })) changeSet.change(change);
+    for (const change of putDeletion({ ...deletion, targets })) changeSet.change(change);
     changeSet.event({
       type: "volume.data_kept",
       subject: { kind: "volume", id: volume, name: volume },

@@ -1,5 +1,7 @@
-// Plans volume replicas on a second node (`x-davit.copies: 2`): which volumes get one, on which node, and which sync
-// stage is next. `VolumeReplicaController` copies the data, and `promoteVolumeReplica` handles failover. Pure.
+// Plans volume replicas (standby copies on a second node, `x-davit.copies: 2`): which volumes get one, on which node,
+// and what the next sync step is. A sync first copies the data to a staging area on that node, then activates it by
+// swapping it into place. `VolumeReplicaController` executes the steps, and `promoteVolumeReplica` handles failover.
+// Pure.
 
 import { volumeHold } from "../../facts/volume-holds.ts";
 import { OLD_COPY_REASON, volumeReplicaOf, primaryNodeOf, staleDataNodesOf } from "../../facts/volume-replicas.ts";
@@ -29,7 +31,7 @@ export function planVolumeReplicas(world: World, nowMs: number): readonly Change
       changes.push({ op: "delete", kind: "volumeReplica", id: replica.id });
   for (const pin of state.volumePin.values())
     if (pin.noReplicaReason !== undefined && !replicatedVolumes.some(({ id }) => id === pin.id))
-      changes.push(...noteNoReplica(state, [pin.id], undefined));
+      changes.push(...setNoReplicaReason(state, [pin.id], undefined));
   const plannedIds = new Set<string>();
   for (const volume of replicatedVolumes.sort((a, b) => (a.name < b.name ? -1 : 1))) {
     const { nodeIds = [], createdOnNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
@@ -42,7 +44,7 @@ export function planVolumeReplicas(world: World, nowMs: number): readonly Change
       !createdOnNodeIds.includes(primaryNodeId)
     )
       continue;
-    if (!state.node.has(primaryNodeId) || !isSyncSource(state, volume)) continue;
+    if (!state.node.has(primaryNodeId) || !canSyncFrom(state, volume)) continue;
     const volumes = volumeGroupOf(state, volume, primaryNodeId);
     for (const { id } of volumes) plannedIds.add(id);
     changes.push(...planReplica(world, nowMs, volumes, primaryNodeId));
@@ -50,8 +52,11 @@ export function planVolumeReplicas(world: World, nowMs: number): readonly Change
   return changes;
 }
 
-/** A replica is not renewed from data that is gone or may be out of date. */
-function isSyncSource(state: State, volume: Volume | undefined): boolean {
+/**
+ * Whether the volume's data may be copied to its replica. False if the data is missing, or if another node may have
+ * newer data.
+ */
+function canSyncFrom(state: State, volume: Volume | undefined): boolean {
   return (
     volume !== undefined &&
     volumeHold(state, volume) === undefined &&
@@ -59,14 +64,18 @@ function isSyncSource(state: State, volume: Volume | undefined): boolean {
   );
 }
 
-/** Saves why the volumes that ask for a replica have no usable one, or that they have. */
-function noteNoReplica(state: State, volumeIds: readonly VolumeId[], reason: string | undefined): readonly Change[] {
+/** Stores the reason why these volumes have no usable replica, or clears it if `reason` is undefined. */
+function setNoReplicaReason(
+  state: State,
+  volumeIds: readonly VolumeId[],
+  reason: string | undefined,
+): readonly Change[] {
   return volumeIds.flatMap((id) => {
     const existing = state.volumePin.get(id);
-    const wanted = state.volume.get(id)?.copy === undefined ? undefined : reason;
-    if (existing === undefined || existing.noReplicaReason === wanted) return [];
+    const nextReason = state.volume.get(id)?.copy === undefined ? undefined : reason;
+    if (existing === undefined || existing.noReplicaReason === nextReason) return [];
     const { noReplicaReason: _previous, ...pin } = existing;
-    return [putPin({ ...pin, ...(wanted === undefined ? {} : { noReplicaReason: wanted }) })];
+    return [putPin({ ...pin, ...(nextReason === undefined ? {} : { noReplicaReason: nextReason }) })];
   });
 }
 
@@ -84,7 +93,7 @@ function planReplica(
   const node = existing?.nodeId === primaryNodeId ? undefined : state.node.get(existing?.nodeId ?? "");
   const fullNodeIds = existing?.fullNodeIds;
   const isFull = (nodeId: NodeId): boolean => fullNodeIds?.includes(nodeId) === true;
-  const recordOn = (nodeId: NodeId): readonly Change[] =>
+  const assignReplicaTo = (nodeId: NodeId): readonly Change[] =>
     existing?.nodeId === nodeId && deepEqual(existing.volumeIds, volumeIds)
       ? []
       : [
@@ -93,31 +102,34 @@ function planReplica(
         ];
   const deletions = existing === undefined ? [] : [{ op: "delete", kind: "volumeReplica", id: existing.id } as const];
   if (existing?.isAbandoned === true) return deletions;
-  // No task can start on such a node, so its replica could not be promoted.
-  const isShuttingDown = node?.availability === "drain" || node?.confirmedDeadAtMs !== undefined;
-  if (node !== undefined && !isShuttingDown && !isFull(node.id))
-    return [...recordOn(node.id), ...noteNoReplica(state, volumeIds, undefined)];
-  // A replica is given up only while its source is there to make a new one.
+  // No task can start on a draining or dead node, so a replica there could not be promoted.
+  const isDrainingOrDead = node?.availability === "drain" || node?.confirmedDeadAtMs !== undefined;
+  if (node !== undefined && !isDrainingOrDead && !isFull(node.id))
+    return [...assignReplicaTo(node.id), ...setNoReplicaReason(state, volumeIds, undefined)];
+  // Drop an existing replica only while the primary node is connected, so that a new replica can be made.
   if (node !== undefined && world.presence.get(primaryNodeId) !== "ready") return [];
   const placement = bestNodeFor(world, nowMs, volumeIds, primaryNodeId, (nodeId) =>
-    isFull(nodeId) ? NO_SPACE_REASON : otherDataOn(state, volumes, nodeId),
+    isFull(nodeId) ? NO_SPACE_REASON : oldDataConflict(state, volumes, nodeId),
   );
-  if ("nodeId" in placement) return [...recordOn(placement.nodeId), ...noteNoReplica(state, volumeIds, undefined)];
+  if ("nodeId" in placement)
+    return [...assignReplicaTo(placement.nodeId), ...setNoReplicaReason(state, volumeIds, undefined)];
   return [
-    ...(node === undefined ? deletions : recordOn(node.id)),
-    ...noteNoReplica(state, volumeIds, placement.reason),
+    ...(node === undefined ? deletions : assignReplicaTo(node.id)),
+    ...setNoReplicaReason(state, volumeIds, placement.reason),
   ];
 }
 
-/** Returns why data on this node keeps it from taking the replica, or undefined. */
-function otherDataOn(state: State, volumes: readonly Volume[], nodeId: NodeId): string | undefined {
+/**
+ * Returns why this node cannot hold the replica if it still has old data of these volumes. Otherwise returns undefined.
+ */
+function oldDataConflict(state: State, volumes: readonly Volume[], nodeId: NodeId): string | undefined {
   if (volumes.some((volume) => staleDataNodesOf(state, volume).includes(nodeId))) return OLD_COPY_REASON;
   const deletions = volumes.flatMap(({ name }) => state.volumeDeletion.get(name)?.targets ?? []);
   return deletions.some((deletion) => deletion.nodeId === nodeId) ? "its old copy is being deleted" : undefined;
 }
 
 /** The next action for a replica. */
-export type ReplicaStage =
+export type ReplicaAction =
   | { readonly kind: "wait" }
   /** New data is staged and must now replace the previous replica. */
   | { readonly kind: "activate"; readonly atMs: number }
@@ -127,7 +139,7 @@ export type ReplicaStage =
  * Returns the next action for a replica. A replica without `hasEmptyVolumes` was made by version 0.2.0, which skipped
  * empty volumes, so it is synced at once.
  */
-export function replicaStage({ state, presence }: World, replica: VolumeReplica, nowMs: number): ReplicaStage {
+export function nextReplicaAction({ state, presence }: World, replica: VolumeReplica, nowMs: number): ReplicaAction {
   const canRunCommands = (id: NodeId): boolean =>
     presence.get(id) === "ready" && (state.nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_COMMANDS;
   if (!canRunCommands(replica.nodeId)) return { kind: "wait" };
@@ -137,7 +149,7 @@ export function replicaStage({ state, presence }: World, replica: VolumeReplica,
     from === undefined ||
     replica.isAbandoned === true ||
     !canRunCommands(from) ||
-    replica.volumeIds.some((id) => transferOf(state, id) !== undefined || !isSyncSource(state, state.volume.get(id)))
+    replica.volumeIds.some((id) => transferOf(state, id) !== undefined || !canSyncFrom(state, state.volume.get(id)))
   )
     return { kind: "wait" };
   const intervalsMs = replica.volumeIds.flatMap((id) => {
@@ -236,9 +248,10 @@ export function recordReplicaFailure(replica: VolumeReplica, { reason, isNodeFul
     }
     if (existing.gaveUpAtMs === undefined) report(`could not be synced, and its partial data is deleted: ${reason}`);
     const record = { ...existing, failure: reason, gaveUpAtMs: nowMs };
-    // A complete replica is worth more than a newer one that does not exist yet, so it keeps its node.
+    // Do not look for another node if this one has a complete replica: old data is better than none.
     if (!isNodeFull || existing.snapshotAtMs !== undefined) return record;
-    // If this node was tried again, then all others were full too. They may have space by now.
+    // A node is tried a second time only if all others were full too. Reset the list, because they may have space by
+    // now.
     const { nodeId, fullNodeIds = [] } = existing;
     return { ...record, fullNodeIds: fullNodeIds.includes(nodeId) ? [nodeId] : [...fullNodeIds, nodeId] };
   });
@@ -260,7 +273,7 @@ export function recordActivationFailure(replica: VolumeReplica, { reason, nowMs,
     const hasSource =
       from !== undefined &&
       worldOf(state).presence.get(from) === "ready" &&
-      replica.volumeIds.every((id) => isSyncSource(state, state.volume.get(id)));
+      replica.volumeIds.every((id) => canSyncFrom(state, state.volume.get(id)));
     const { failedTries = 0, isAbandoned } = state.volumeReplica.get(replica.id) ?? {};
     if (failedTries + 1 < MAX_FAILED_TRIES || !hasSource || isAbandoned === true)
       return recordReplicaFailure(replica, { reason, isNodeFull: false, nowMs })(state);

@@ -54,7 +54,7 @@ export function settingsOwnerOf(state: State, volume: Volume): string | undefine
  */
 export function desiredVolume(state: State, stack: string, existing: Volume, spec: VolumeSpec): Unindexed<"volume"> {
   const { id, index: _index, createdAtMs, settingsStack, expiresAtMs, ...existingSpec } = existing;
-  // The initial files no longer matter once the volume exists.
+  // Keep an existing folder volume's specification: its initial files matter only when it is created.
   const isFolder = existing.folder !== undefined && spec.folder !== undefined;
   const expiry = expiresAtMs === undefined ? {} : { expiresAtMs };
   const base = { ...(spec.external || isFolder ? existingSpec : spec), ...expiry, id, createdAtMs };

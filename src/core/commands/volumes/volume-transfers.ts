@@ -29,7 +29,7 @@ type WorldOf = (state: State) => World;
 
 export type MoveInput = {
   readonly ref: string;
-  /** Without it, the best node is chosen. */
+  /** The target node. If absent, the best node is chosen. */
   readonly node?: string | undefined;
   /** Nodes that may not be chosen, each with the reason. */
   readonly unsuitableNodes?: ReadonlyMap<NodeId, string>;
@@ -111,7 +111,7 @@ function chooseTargetNode(
   unsuitableNodes: MoveInput["unsuitableNodes"],
 ): Node {
   const volumeIds = volumes.map(({ id }) => id);
-  // An old copy may have writes that exist nowhere else, so only a user chooses its node.
+  // Never choose a node with stale data automatically: that data may contain writes that exist nowhere else.
   const staleNodeIds = volumes.flatMap((volume) => staleDataNodesOf(world.state, volume));
   const placement = bestNodeFor(world, nowMs, volumeIds, from.id, (id) =>
     staleNodeIds.includes(id) ? OLD_COPY_REASON : unsuitableNodes?.get(id),
@@ -166,7 +166,10 @@ export function volumeGroupOf(state: State, volume: Volume, from: NodeId): reado
   return [...group].sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-/** Returns the volumes that must start a new generation on the node: none if the volume is in use there already. */
+/**
+ * Returns the volumes that must be reassigned to node `to`: this volume and those mounted together with it, except any
+ * whose current data is already there.
+ */
 export function volumesToSwitch(state: State, volume: Volume, to: NodeId): readonly Volume[] {
   if (isMountedGlobally(state, volume)) return [];
   const [from = to] = state.volumePin.get(volume.id)?.nodeIds.filter((id) => id !== to) ?? [];
@@ -275,14 +278,14 @@ export function importVolume(input: ImportInput): Command<Volume> {
 }
 
 /** The next action for a transfer: copy the data, swap it into place, or wait. */
-export type TransferStage =
+export type TransferAction =
   | { readonly kind: "copy" | "activate" | "wait" }
   /** The transfer can no longer complete. */
   | { readonly kind: "end"; readonly reason: string }
   /** The stopped services must restart on their old node. */
   | { readonly kind: "unlock"; readonly reason: string };
 
-export function transferStage({ state, presence }: World, transfer: VolumeTransfer): TransferStage {
+export function nextTransferAction({ state, presence }: World, transfer: VolumeTransfer): TransferAction {
   const { volumeIds, from, to, isLocked } = transfer;
   const isStillOnSource = (id: VolumeId): boolean =>
     from === undefined || state.volumePin.get(id)?.nodeIds.includes(from) === true;
@@ -321,7 +324,7 @@ export function beginCutover(id: VolumeTransfer["id"], worldOf: WorldOf, nowMs: 
   };
 }
 
-/** The number of failed attempts, in any step, after which a transfer or a replica sync is given up. */
+/** The number of failed attempts, in any step, after which a transfer or a replica sync is abandoned. */
 export const MAX_FAILED_TRIES = 3;
 
 /**
@@ -365,7 +368,8 @@ function saveTransfer(record: VolumeTransfer): CommandOutcome<void> {
 
 /**
  * Completes a transfer whose data is in place, so that services use the new data. After a move, the data on the source
- * node becomes stale data. `keptNames` names the volumes in which the target node has saved replaced data, by volume ID.
+ * node becomes stale data. If the target node already had data, it was saved as a separate volume; `keptNames` maps
+ * each volume ID to the name of that volume.
  */
 export function completeTransfer(id: VolumeTransfer["id"], keptNames: ReadonlyMap<string, string> = new Map()): Update {
   return (state) => {
@@ -404,7 +408,10 @@ export function completeTransfer(id: VolumeTransfer["id"], keptNames: ReadonlyMa
   };
 }
 
-/** Removes the record of replaced data that is in use again. If it was on another node, the volume is used there. */
+/**
+ * Completes a transfer that brought back previously replaced data. Deletes the record of the volume that had preserved
+ * that data (`sourceVolume`), and reassigns the volume to the target node if needed.
+ */
 function completeReactivation(state: State, changeSet: ChangeSet, volume: Volume, transfer: VolumeTransfer): void {
   const { id, to, sourceVolume, startedAtMs } = transfer;
   for (const source of state.volume.values()) {
@@ -429,7 +436,10 @@ function importedPin(
   });
 }
 
-/** Pins the volume to its new node, in a generation that has the transfer's ID. */
+/**
+ * Assigns the volume to its new node. The transfer's ID becomes the generation ID that marks the data there as the
+ * newest.
+ */
 function movedPin(pin: VolumePin, from: NodeId, { id, to }: VolumeTransfer): Change {
   return putPin({ ...repin({ ...pin, createdOnNodeIds: [from] }, to, id), createdOnNodeIds: [to] });
 }

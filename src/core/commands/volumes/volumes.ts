@@ -30,7 +30,7 @@ export function removeVolume(ref: string, withData = false): Command<Volume> {
   return (state, { nowMs }) => {
     const volume = findByNameOrId("volume", state.volume.values(), ref);
     const users = [...state.service.values()]
-      .filter((service) => mountsVolume(state, service, volume) && hasReplica(service, volume))
+      .filter((service) => mountsVolume(state, service, volume) && isNeededAtCurrentScale(service, volume))
       .map((service) => service.name);
     if (users.length > 0) {
       throw new DavitError(
@@ -54,7 +54,7 @@ export function removeVolume(ref: string, withData = false): Command<Volume> {
 }
 
 /** False for a per-replica volume whose service replica no longer exists, because the service was scaled down. */
-function hasReplica({ mode }: Service, { replica }: Volume): boolean {
+function isNeededAtCurrentScale({ mode }: Service, { replica }: Volume): boolean {
   return replica === undefined || mode.kind !== "replicated" || replica.slot <= mode.replicas;
 }
 
@@ -82,10 +82,11 @@ function removeSingleVolume(
   changeSet.change({ op: "delete", kind: "volumePin", id: volume.id });
   let consequence = "forgotten; its data stays on the node";
   if (withData && !volume.external) {
-    const { changes, deletingNodeNames: deletedOn, outdatedNodeNames: keptOn } = planDataDeletion(state, volume, nowMs);
-    throwIfAgentsTooOld(`cannot remove volume ${volume.name}`, keptOn);
+    const { changes, deletingNodeNames, outdatedNodeNames } = planDataDeletion(state, volume, nowMs);
+    throwIfAgentsTooOld(`cannot remove volume ${volume.name}`, outdatedNodeNames);
     for (const change of changes) changeSet.change(change);
-    consequence = deletedOn.length === 0 ? "it had no data" : `its data on ${deletedOn.join(", ")} is deleted`;
+    consequence =
+      deletingNodeNames.length === 0 ? "it had no data" : `its data on ${deletingNodeNames.join(", ")} is deleted`;
   }
   changeSet.event({
     type: "volume.removed",
@@ -104,16 +105,18 @@ export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volum
     const pin = state.volumePin.get(volume.id);
     const staleNodeIds = staleDataNodesOf(state, volume).filter((nodeId) => nodeId === (onlyNodeId ?? nodeId));
     if (pin === undefined || staleNodeIds.length === 0) return unchanged(volume);
-    checkStaleDataIsSpare(state, volume);
-    const {
-      changes,
-      deletingNodeNames: deletedOn,
-      outdatedNodeNames: keptOn,
-    } = planDeletionOn(state, volume, new Set(staleNodeIds), nowMs);
-    throwIfAgentsTooOld(`delete old copies of ${volume.name}`, keptOn);
+    checkStaleDataIsSafeToDelete(state, volume);
+    const { changes, deletingNodeNames, outdatedNodeNames } = planDeletionOn(
+      state,
+      volume,
+      new Set(staleNodeIds),
+      nowMs,
+    );
+    throwIfAgentsTooOld(`delete old copies of ${volume.name}`, outdatedNodeNames);
     const changeSet = new ChangeSet();
-    // Update the pin's list of nodes with stale data. Keep the pin even if it then lists no node: its `hasReplacedData`
-    // flag records that earlier data was abandoned, so that ended tasks do not count as proof that data exists.
+    // Update the pin (the record of where the volume's data is). Keep it even if it then lists no node: its
+    // `hasReplacedData` flag records that earlier data was abandoned, so that ended tasks do not count as proof that
+    // data exists.
     const { id, nodeIds } = pin;
     const remainingStaleNodeIds = (pin.staleNodeIds ?? []).filter((nodeId) => !staleNodeIds.includes(nodeId));
     if (nodeIds.length + remainingStaleNodeIds.length > 0)
@@ -123,14 +126,14 @@ export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volum
     changeSet.event({
       type: "volume.old_copies_removed",
       subject: { kind: "volume", id: volume.id, name: volume.name },
-      message: `old copies of volume ${volume.name} on ${deletedOn.join(", ")} are deleted`,
+      message: `old copies of volume ${volume.name} on ${deletingNodeNames.join(", ")} are deleted`,
     });
     return changeSet.finish(volume);
   };
 }
 
 /** Throws `conflict` if the volume's stale data may be its newest data, or all that is left of it. */
-function checkStaleDataIsSpare(state: State, volume: Volume): void {
+function checkStaleDataIsSafeToDelete(state: State, volume: Volume): void {
   const prefix = `cannot delete the old copies of ${volume.name}`;
   checkNotOnHold(state, volume, prefix);
   if (state.volumePin.get(volume.id)?.isMissing === true)
@@ -155,7 +158,7 @@ export type ForgetInput = {
    */
   readonly node?: string | undefined;
   readonly isConnected: (id: NodeId) => boolean;
-  /** Other volumes of the same services. Those that have an old copy on the node are used there too. */
+  /** Other volumes of the same services. Those that have stale data on the chosen node also switch to that data. */
   readonly companions?: readonly Volume[];
 };
 
@@ -194,9 +197,9 @@ export function forgetData({ ref, node: nodeRef, isConnected, companions = [] }:
       });
     }
     const changeSet = new ChangeSet();
-    const hasCopyThere = ({ id }: Volume): boolean =>
+    const hasStaleDataOnNode = ({ id }: Volume): boolean =>
       node !== undefined && state.volumePin.get(id)?.staleNodeIds?.includes(node.id) === true;
-    for (const member of new Set([volume, ...companions.filter(hasCopyThere)]))
+    for (const member of new Set([volume, ...companions.filter(hasStaleDataOnNode)]))
       switchData(state, changeSet, member, { to: node?.id, generation: newId(), nowMs, exists: false });
     for (const change of cancellations) changeSet.change(change);
     const consequence =
@@ -235,8 +238,8 @@ export type DataSwitch = {
 };
 
 /**
- * Makes the data on node `to` the volume's current data, and all other data stale. That includes the replica: it is a
- * copy of the data that is given up, so the new data must not overwrite it.
+ * Makes the data on node `to` the volume's current data, and marks all other data as stale. The volume replica counts
+ * as stale too: it holds a copy of the abandoned data, which a sync must not overwrite.
  */
 export function switchData(
   state: State,
@@ -245,7 +248,7 @@ export function switchData(
   { to, generation, nowMs, exists }: DataSwitch,
 ): void {
   const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
-  // An external volume had its data before any task ran with it.
+  // An external volume has data on its nodes even if no task has used it yet.
   const next = repin(volume.external ? { ...pin, createdOnNodeIds: pin.nodeIds } : pin, to, generation);
   changeSet.change(putPin(exists && to !== undefined ? { ...next, createdOnNodeIds: [to] } : next));
   const replica = volumeReplicaOf(state, volume.id);

@@ -160,11 +160,11 @@ function prepareReplacement(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
   { slot, onlyNode }: Slot,
-  { placed, oldTask: old }: Extract<SlotAction, { kind: "prepare" }>,
+  { placed, oldTask }: Extract<SlotAction, { kind: "prepare" }>,
 ): void {
   const { version } = snapshot.service;
-  const input = { slot, onlyNode, version, reason: updateReason(version, old), replaces: old.record.id };
-  builder.prepare(snapshot, input, placed, old.record);
+  const input = { slot, onlyNode, version, reason: updateReason(version, oldTask), replaces: oldTask.record.id };
+  builder.prepare(snapshot, input, placed, oldTask.record);
 }
 
 /** Stops the outdated tasks of a slot whose replacement is prepared. */

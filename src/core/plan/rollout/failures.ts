@@ -13,8 +13,8 @@ import { isPrepared } from "../prepared.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "../service-snapshot.ts";
 
 /**
- * The states in which a rollout can fail. "trial" is the canary or preview phase, "switched" follows the blue-green
- * switch, and "watching" is the monitor period after all tasks were updated.
+ * The states in which a rollout can fail. "trial" is the phase in which canary or blue-green tasks run beside the old
+ * ones, "switched" follows the blue-green switch, and "watching" is the monitor period after all tasks were updated.
  */
 const FAILABLE_STATES: ReadonlySet<RolloutState> = new Set([
   "trial",

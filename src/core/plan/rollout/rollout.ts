@@ -137,8 +137,7 @@ function areAllOldTasksBroken({ versionOf }: ServiceSnapshot, progress: SlotProg
 
 /**
  * Whether the next batch may start. Without a delay, the next slot starts as soon as one is done. With a delay, the
- * wait begins when the whole batch is done. Calling `view.isDue` with a future time also schedules the planner to run
- * then, so the bare call sets that timer.
+ * wait begins when the whole batch is done, and the planner is scheduled to run again when it ends.
  */
 function isBatchDue(builder: PlanBuilder, rollout: Rollout, policy: UpdatePolicy, progress: SlotProgress): boolean {
   const { view } = builder;
@@ -155,8 +154,8 @@ function isBatchDue(builder: PlanBuilder, rollout: Rollout, policy: UpdatePolicy
 }
 
 /**
- * Completes a rollout whose slots are all updated, or starts its monitor period. The bare `view.isDue` call sets a
- * timer that runs the planner when that period ends.
+ * Completes a rollout whose slots are all updated, or starts its monitor period and schedules the planner to run when
+ * that period ends.
  */
 function converge(
   builder: PlanBuilder,

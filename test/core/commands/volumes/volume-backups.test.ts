@@ -5,7 +5,7 @@ import { backupHooksOf } from "../../../../src/core/commands/volumes/backup-hook
 import { claimRepository } from "../../../../src/core/commands/volumes/backup-ownership.ts";
 import { deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
 import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
-import { nextDueMs, stageOfBackup, startDueBackups } from "../../../../src/core/commands/volumes/due-backups.ts";
+import { nextDueMs, backupReadiness, startDueBackups } from "../../../../src/core/commands/volumes/due-backups.ts";
 import {
   recordRestoreStaged,
   recordBackup,
@@ -49,7 +49,7 @@ class ShopWithBackups extends Shop {
   get stage(): string {
     const { run } = this.record;
     if (run === undefined) return "none";
-    const stage = stageOfBackup(this.world.world(), this.record, run);
+    const stage = backupReadiness(this.world.world(), this.record, run);
     return stage.kind === "proceed" ? run.kind : `${stage.kind}: ${stage.reason}`;
   }
 
@@ -266,7 +266,7 @@ test("with an agent of davit 0.2.0, a backup proceeds and a restore asks for the
   shop.startDue(HOUR_MS);
   const { run = expect.fail("no backup is due") } = shop.record;
   expect(shop.stage).toBe("backup");
-  expect(stageOfBackup(shop.world.world(), shop.record, { ...run, kind: "restore" })).toMatchObject({
+  expect(backupReadiness(shop.world.world(), shop.record, { ...run, kind: "restore" })).toMatchObject({
     reason: expect.stringContaining("davit upgrade"),
   });
 });

@@ -7,7 +7,7 @@ import {
   beginCutover,
   importVolume,
   moveVolume,
-  transferStage,
+  nextTransferAction,
   completeTransfer,
   recordTransferFailure,
 } from "../../../../src/core/commands/volumes/volume-transfers.ts";
@@ -32,7 +32,7 @@ function startMove(shop: Shop): VolumeTransfer {
 
 function stage(shop: Shop): string {
   const [transfer] = shop.world.state.volumeTransfer.values();
-  return transfer === undefined ? "none" : transferStage(shop.world.world(), transfer).kind;
+  return transfer === undefined ? "none" : nextTransferAction(shop.world.world(), transfer).kind;
 }
 
 function hold(shop: Shop, { id }: VolumeTransfer): void {

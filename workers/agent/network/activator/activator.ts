@@ -54,7 +54,7 @@ export class Activator {
 
   /**
    * Updates listeners and endpoints to match the network view. Returns the listening address and ports of each service.
-   * `waking` lists the ports on which a connection scales a service up from zero; other services lack that field.
+   * Only scale-to-zero services have the field `waking`: the ports on which a connection scales them up.
    */
   update(view: NetworkView): ReadonlyMap<ServiceId, Activation> {
     const address = gatewayOf(view.node.subnet);

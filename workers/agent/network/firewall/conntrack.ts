@@ -89,8 +89,8 @@ export function staleEndpoints(connections: readonly Connection[], view: Network
   ]);
   const inPool = poolMatcher(view.mesh.addressPool);
   const staleAddresses = connections
-    .filter(({ to, replySource: answeredBy }) => to !== answeredBy)
-    .map(({ replySource: answeredBy }) => answeredBy)
+    .filter(({ to, replySource }) => to !== replySource)
+    .map(({ replySource }) => replySource)
     .filter((address) => inPool(address) && !activeAddresses.has(address));
   return [...new Set(staleAddresses)].toSorted();
 }
@@ -146,7 +146,7 @@ export class Conntrack implements ConnectionCounter {
     const previousKeys = this.#previousKeys;
     this.#previousKeys = new Set(connections.map(({ key }) => key));
     const activeConnections = connections.filter(({ key, state }) => state === "ESTABLISHED" || !previousKeys.has(key));
-    const activeAddresses = new Set(activeConnections.map(({ replySource: answeredBy }) => answeredBy));
+    const activeAddresses = new Set(activeConnections.map(({ replySource }) => replySource));
     const hasTraffic = ({ endpoints }: ServiceRoutes): boolean =>
       endpoints.some(({ address }) => activeAddresses.has(address));
     return services
@@ -165,7 +165,7 @@ export class Conntrack implements ConnectionCounter {
 
   async #deleteConnections(address: string, connections: readonly Connection[]): Promise<void> {
     const sides = {
-      "--reply-src": connections.filter(({ replySource: answeredBy }) => answeredBy === address),
+      "--reply-src": connections.filter(({ replySource }) => replySource === address),
       "--orig-src": connections.filter(({ from }) => from === address),
     };
     for (const [side, group] of Object.entries(sides))
@@ -181,7 +181,7 @@ export class Conntrack implements ConnectionCounter {
     ]);
     const attempts = parseConnections(output);
     const staleAddresses = new Set(staleEndpoints(attempts, view));
-    return attempts.filter(({ to, replySource: answeredBy }) => to !== answeredBy && staleAddresses.has(answeredBy));
+    return attempts.filter(({ to, replySource }) => to !== replySource && staleAddresses.has(replySource));
   }
 
   /**
@@ -190,7 +190,7 @@ export class Conntrack implements ConnectionCounter {
    * responding, so all its attempts are deleted in one call.
    */
   async deleteAttempts(attempts: readonly Connection[]): Promise<void> {
-    for (const [address, group] of Map.groupBy(attempts, ({ replySource: answeredBy }) => answeredBy)) {
+    for (const [address, group] of Map.groupBy(attempts, ({ replySource }) => replySource)) {
       if (group.length > BULK_DELETE_THRESHOLD) await this.#delete([...SYN_SENT_FILTER, "--reply-src", address]);
       else for (const attempt of group) await this.#delete([...SYN_SENT_FILTER, ...tupleOf(attempt)]);
     }
@@ -207,7 +207,7 @@ export class Conntrack implements ConnectionCounter {
     const staleAddresses = staleEndpoints(udpFlows, view).filter((address) => !removedAddresses.has(address));
     for (const address of staleAddresses) await this.#delete(["-p", "udp", "--reply-src", address]);
     const withConnections = new Set(
-      connections.filter(isForwarding).flatMap(({ from, replySource: answeredBy }) => [from, answeredBy]),
+      connections.filter(isForwarding).flatMap(({ from, replySource }) => [from, replySource]),
     );
     const toDelete = [...removedAddresses].filter((address) => withConnections.has(address));
     for (const address of toDelete) await this.#deleteConnections(address, connections);

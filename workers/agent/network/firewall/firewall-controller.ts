@@ -92,7 +92,8 @@ export class FirewallController implements NetworkController {
       this.#watchers ??= this.#watchHost();
       await this.#reconcile(view);
       const changes = this.#endpointChanges(view);
-      // A task that was removed from load balancing may be stopped as soon as this view is acknowledged.
+      // Await this cleanup: once the view is reported as applied, a task that was removed from load balancing may be
+      // stopped.
       if (changes.hasLostEndpoint) await this.#runCleanup(() => this.#deleteUnansweredAttempts(view));
       // The rules are in effect, so the remaining cleanup runs in the background.
       if (changes.hasLostEndpoint || changes.removed.size > 0) {
@@ -252,7 +253,7 @@ export class FirewallController implements NetworkController {
     await new Promise<void>((resolve) => void clock.after(CONNECT_GRACE_MS, resolve));
     const unanswered = (await conntrack.staleAttempts(view)).filter(({ key }) => initialAttemptKeys.has(key));
     await conntrack.deleteAttempts(unanswered);
-    return [...new Set(unanswered.map(({ replySource: answeredBy }) => answeredBy))];
+    return [...new Set(unanswered.map(({ replySource }) => replySource))];
   }
 
   /** Runs a connection cleanup. A failure is logged and not retried, because the rules are in effect anyway. */

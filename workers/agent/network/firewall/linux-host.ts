@@ -65,9 +65,9 @@ export class LinuxHost implements FirewallHost {
 
   /**
    * Enables route_localnet, so that replies to the host's loopback addresses are accepted. Adds a route for service
-   * addresses, so that connections from the host reach the NAT rules. The route's interface is never used; it is not
-   * the bridge, or the kernel would send ICMP redirects to containers. A host without containers has no bridge and uses
-   * its mesh address as the source.
+   * addresses, so that connections from the host reach the NAT rules. No packet leaves through that route. It points to
+   * `lo`, because a route to the bridge would make the kernel send ICMP redirects to containers. A host without
+   * containers has no bridge and uses its mesh address as the source.
    */
   async prepareLinks(addresses: NodeAddresses, hasBridge: boolean): Promise<void> {
     const links = [BRIDGE, MESH_LINK, TUNNEL_LINK];

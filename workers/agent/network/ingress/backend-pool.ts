@@ -29,7 +29,7 @@ export type BackendPool = {
   /** The number of the next backend to create. */
   readonly next: number;
   readonly backends: readonly Backend[];
-  /** The global settings that the proxy runs with. `frame` is their stored name. */
+  /** The global settings that the proxy runs with. The field is called `frame` in the stored file. */
   readonly frame: GlobalSettings;
 };
 

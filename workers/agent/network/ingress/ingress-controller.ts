@@ -40,7 +40,7 @@ import { type ProxyConfig, type ProxyCertificate, proxyConfig } from "./proxy-co
  * one reload.
  */
 export const MIN_RELOAD_INTERVAL_MS = 60_000;
-/** How often the ports are opened again in the host's firewall. */
+/** How often the rules that open ports 80 and 443 in the host's firewall are reapplied. */
 const OPEN_PORTS_INTERVAL_MS = 600_000;
 /** How long the new worker may take to respond after a reload is requested. */
 const RELOAD_TIMEOUT_MS = 15_000;
@@ -244,8 +244,8 @@ export class IngressController implements NetworkController {
   }
 
   /**
-   * Plans the changes that a running proxy can still get without new files. Used when the files cannot be written or
-   * validated, for example because the disk is full. The pool's `frame` holds the global settings.
+   * Plans the changes that can be applied to a running proxy without writing files. Used when the files cannot be
+   * written or validated, for example because the disk is full. The pool's `frame` holds the global settings.
    */
   async #targetWithoutFiles(fullConfig: ProxyConfig): Promise<SyncTarget> {
     const config = this.#rejectedConfig.withoutRejected({ ...fullConfig, certificates: [] });

@@ -34,8 +34,8 @@ export const CHALLENGE_PATH = "/.well-known/acme-challenge/";
  */
 export const HTTPS_BACKEND = "davit-https";
 /**
- * Returns the address of the internal HTTPS socket. It is a file with an owner, not an abstract socket. Its clients
- * declare the source address (PROXY protocol), so only the proxy may connect.
+ * Returns the address of the internal HTTPS socket. Only the proxy may connect to it, because clients declare their own
+ * source address (PROXY protocol). It is therefore a file with permissions, not an abstract socket.
  */
 const httpsSocket = (runtimeDirectory: string): string => `unix@${runtimeDirectory}/https.sock`;
 /** The largest timeout that HAProxy accepts, so the internal hop never closes an idle connection first. */

@@ -75,9 +75,9 @@ export class RunningProxy {
   }
 
   /** Returns the traffic counters, keyed by worker and backend, such as `1234/b7`. */
-  async samples({ currentPid: current, oldPids: old }: Workers): Promise<ReadonlyMap<string, BackendSample>> {
+  async samples({ currentPid, oldPids }: Workers): Promise<ReadonlyMap<string, BackendSample>> {
     const allSamples = new Map<string, BackendSample>();
-    for (const worker of [...(current === undefined ? [] : [current]), ...old]) {
+    for (const worker of [...(currentPid === undefined ? [] : [currentPid]), ...oldPids]) {
       const samples = parseSamples(await this.#socket.send(worker, "show stat -1 2 -1"));
       for (const [backend, sample] of samples) allSamples.set(`${worker}/${backend}`, sample);
     }
@@ -88,30 +88,27 @@ export class RunningProxy {
    * Applies everything that needs no reload, in every worker. A rejected command is returned in `errors` and blocks
    * nothing else. Rejects if the proxy does not respond or fails to disable a removed server.
    */
-  async sync({ currentPid: current, oldPids: old }: Workers, target: SyncTarget): Promise<SyncResult> {
-    if (current === undefined) throw new DavitError("internal", "cannot query the ingress proxy: it has no worker");
-    const info = await this.#socket.send(current, "show info");
-    const errors = await this.#syncCertificates(current, target);
-    const pendingRoutes = await this.#syncCurrentWorker(current, target, errors);
-    for (const worker of old) await this.#syncOldWorker(worker, target, errors);
+  async sync({ currentPid, oldPids }: Workers, target: SyncTarget): Promise<SyncResult> {
+    if (currentPid === undefined) throw new DavitError("internal", "cannot query the ingress proxy: it has no worker");
+    const info = await this.#socket.send(currentPid, "show info");
+    const errors = await this.#syncCertificates(currentPid, target);
+    const pendingRoutes = await this.#syncCurrentWorker(currentPid, target, errors);
+    for (const worker of oldPids) await this.#syncOldWorker(worker, target, errors);
     return { pendingRoutes, isOutdated: infoField(info, "description") !== target.settingsSignature, errors };
   }
 
   /** The minimal update: disables all servers in all workers except those in `serversToKeep` ("address:port"). */
-  async disableAllExcept(
-    { currentPid: current, oldPids: old }: Workers,
-    serversToKeep: ReadonlySet<string>,
-  ): Promise<void> {
-    for (const worker of [...(current === undefined ? [] : [current]), ...old]) {
+  async disableAllExcept({ currentPid, oldPids }: Workers, serversToKeep: ReadonlySet<string>): Promise<void> {
+    for (const worker of [...(currentPid === undefined ? [] : [currentPid]), ...oldPids]) {
       const runningServers = parseServers(await this.#socket.send(worker, "show servers state"));
       await this.#runAllOrThrow(worker, planDeregistration(runningServers, serversToKeep));
     }
   }
 
   /** Closes idle connections to disabled servers. Returns true once no disabled server has a connection. */
-  async closeIdleConnections({ currentPid: current, oldPids: old }: Workers): Promise<boolean> {
+  async closeIdleConnections({ currentPid, oldPids }: Workers): Promise<boolean> {
     let areAllDrained = true;
-    for (const worker of [...(current === undefined ? [] : [current]), ...old]) {
+    for (const worker of [...(currentPid === undefined ? [] : [currentPid]), ...oldPids]) {
       const connections = parseConnections(await this.#socket.send(worker, "show servers conn"));
       const runningServers = parseServers(await this.#socket.send(worker, "show servers state"));
       const { commands, isDrained } = planIdleClose(runningServers, connections);

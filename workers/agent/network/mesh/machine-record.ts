@@ -1,7 +1,7 @@
-// Keeps a copy of a node's disk out of the mesh. The copy has the node's WireGuard key, so peers would send it the
-// node's traffic. While the coordinator is connected, the agent records the machine's IDs and addresses. Later, a host
-// that has none of them stays out of the mesh until the coordinator connects to it. A node that only got a new address
-// keeps its IDs, and one that only got new hardware keeps its address.
+// Keeps a clone of a node out of the WireGuard mesh. A clone has the node's key, so peers would send it the node's
+// traffic. While the coordinator is connected, the agent records the machine's hardware IDs and IP addresses. A host
+// that later matches none of them counts as a clone until the coordinator connects to it. One match is enough, so the
+// node itself may get a new address or new hardware.
 
 import { readFile } from "node:fs/promises";
 import { readIfExists, writeIfChanged } from "./files.ts";
@@ -9,11 +9,13 @@ import { readIfExists, writeIfChanged } from "./files.ts";
 export type HostLink = { readonly address: string; readonly addresses: readonly string[] };
 
 export type Machine = {
-  /** The UUID in the firmware, which a hypervisor renews for each copy of a virtual machine. */
+  /** The UUID in the firmware. A hypervisor gives each clone of a virtual machine a new one. */
   readonly firmwareId: string | undefined;
   /** All network interfaces by name, each with its MAC address and its IPv4 addresses in CIDR notation. */
   readonly links: ReadonlyMap<string, HostLink>;
-  /** The interfaces that lead to other nodes. Others, such as Docker's bridges, look the same on a copy. */
+  /**
+   * The interfaces that connect to other nodes. Other interfaces, such as Docker's bridges, are identical on a clone.
+   */
   readonly uplinks: readonly string[];
 };
 

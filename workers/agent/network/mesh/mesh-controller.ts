@@ -109,7 +109,10 @@ export class MeshController implements NetworkController {
     await this.#startEchoServer(mesh, node.nodeId);
   }
 
-  /** Throws if this host may be a clone of the node. Then it also leaves the mesh, if it is in it. */
+  /**
+   * Throws if this host may be a clone of the node's machine, such as a copied VM. Before throwing, it removes the
+   * WireGuard interface, so that the clone leaves the mesh.
+   */
   async #refuseClone(state: HostState, uplinks: readonly string[]): Promise<void> {
     const { directory, isCoordinatorConnected } = this.#deps;
     const machine = { firmwareId: await readFirmwareId(), links: state.links, uplinks };

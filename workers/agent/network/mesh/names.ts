@@ -36,5 +36,8 @@ export function tunnelMacAddress(nodeNumber: number): string {
   return `02:64:76:00:00:${nodeNumber.toString(16).padStart(2, "0")}`;
 }
 
-/** A subfolder, so that wg-quick does not take the file for one of its own. */
+/**
+ * The folder for davit's WireGuard configuration. It is a subfolder, so that wg-quick does not treat the file as its
+ * own.
+ */
 export const WIREGUARD_DIR = "/etc/wireguard/davit";

@@ -1,5 +1,5 @@
-// Inspects the network that the mesh runs on: resolves each peer's endpoint address and finds the MTU towards it. Names
-// are resolved every time; a name that fails to resolve keeps its last address.
+// Inspects the network that the mesh runs on: resolves each peer's endpoint address and finds the MTU towards it. Host
+// names are resolved on every call; if a lookup fails, the last known address is used.
 
 import { lookup } from "node:dns/promises";
 import { isIPv4 } from "node:net";

@@ -1,5 +1,5 @@
-// Makes one snapshot of a volume, and finds out whether it lacks files. restic's exit code cannot tell: it is 3 both for
-// a file that cannot be read and for one that a program has deleted meanwhile.
+// Creates one restic snapshot of a volume, and checks whether files are missing from it. The exit code is not enough
+// for that: it is 3 both for an unreadable file and for one that a program deleted during the backup.
 
 import { lstat } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
@@ -18,7 +18,7 @@ import { rememberSize } from "./snapshots.ts";
 import { unlessVanished, walk } from "./walk.ts";
 
 const EXIT_INCOMPLETE = 3;
-/** Limits the memory for errors. Further files that may not have been read count as unreadable. */
+/** Limits how many errors are kept in memory. Any further errors count as unreadable files. */
 const MAX_FILE_ERRORS = 100_000;
 
 export async function backUp(

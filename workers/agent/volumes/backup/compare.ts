@@ -30,22 +30,27 @@ export async function findDifferences(comparison: Comparison): Promise<readonly 
       [volumePath, restoredPath].map((root) => unlessVanished(fingerprintOf(fullPath(root, entry.path), signal))),
     );
     if (fingerprint === undefined || fingerprint === restored) continue;
-    const now = await unlessVanished(lstat(fullPath(volumePath, entry.path)));
-    if (now?.ctimeMs === entry.stats.ctimeMs && now.ino === entry.stats.ino)
+    const currentStats = await unlessVanished(lstat(fullPath(volumePath, entry.path)));
+    if (currentStats?.ctimeMs === entry.stats.ctimeMs && currentStats.ino === entry.stats.ino)
       mismatches.push({ entry, fingerprint, isMissing: restored === undefined });
   }
-  // Renaming a folder does not mark its files as changed, so the backup has them under their old paths.
+  // Files in a renamed folder keep their ctime, so they look unchanged, but the backup has them under their old paths.
   const mayBeRenamed = ({ entry }: Mismatch): boolean => entry.parentsChangedMs > unchangedSinceMs;
-  const elsewhere = await identitiesIn(comparison, mismatches.filter(mayBeRenamed));
+  const restoredIdentities = await identitiesIn(comparison, mismatches.filter(mayBeRenamed));
   return mismatches
-    .filter((mismatch) => !mayBeRenamed(mismatch) || !elsewhere.has(identityOf(mismatch.entry, mismatch.fingerprint)))
+    .filter(
+      (mismatch) =>
+        !mayBeRenamed(mismatch) || !restoredIdentities.has(identityOf(mismatch.entry, mismatch.fingerprint)),
+    )
     .map(
       ({ entry, isMissing }) =>
         `${Buffer.from(entry.path, "latin1").toString()} ${isMissing ? "is missing" : "differs"}`,
     );
 }
 
-/** Returns the identities of the restored files that have the name of one of the mismatches. */
+/**
+ * Returns the identity (fingerprint and file name) of each restored file that has the same name as a mismatched file.
+ */
 async function identitiesIn(
   { restoredPath, signal }: Comparison,
   mismatches: readonly Mismatch[],

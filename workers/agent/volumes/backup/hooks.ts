@@ -1,5 +1,5 @@
-// Runs the `before` and `after` commands of a backup in a container. `after` must run however the backup ends, or a
-// database would stay in backup mode. So a systemd unit outside the agent runs it if the agent dies first.
+// Runs a backup's `before` and `after` commands in a container. The `after` command must always run, or a database
+// would stay in backup mode. If the agent dies first, a separate systemd unit runs it.
 
 import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -24,15 +24,15 @@ export type HookInput = {
   readonly signal: AbortSignal;
 };
 
-type Remarks = { readonly warnings: string[]; readonly notes: string[] };
-type Container = Remarks & { readonly host: BackupHost; readonly id: string; readonly signal: AbortSignal };
+type HookMessages = { readonly warnings: string[]; readonly notes: string[] };
+type Container = HookMessages & { readonly host: BackupHost; readonly id: string; readonly signal: AbortSignal };
 
 /** Runs `before`, `action` and `after`. Rejects if one of them fails. */
 export async function withHooks<Result>(
   host: BackupHost,
   { volumeId, volume, hooks, signal }: HookInput,
   action: () => Promise<Result>,
-): Promise<Remarks & { readonly result: Result }> {
+): Promise<HookMessages & { readonly result: Result }> {
   const names = (["before", "after"] as const).filter((name) => hooks[name] !== undefined);
   if (names.length === 0) return { result: await action(), warnings: [], notes: [] };
   const id = await findContainer(host, volume, hooks.services);
@@ -43,9 +43,9 @@ export async function withHooks<Result>(
   const container: Container = { host, id, signal, warnings: [], notes: [] };
   const before = hooks.before && (await withPipefail(container, "before", hooks.before));
   const after = hooks.after && (await withPipefail(container, "after", hooks.after));
-  const disarm = after && (await armGuard(host, volumeId, [id, ...after]));
+  const cancelScheduled = after && (await scheduleOnAgentDeath(host, volumeId, [id, ...after]));
   const [outcome] = await Promise.allSettled([runHook(container, "before", before).then(action)]);
-  const [cleanup] = await Promise.allSettled([runHook(container, "after", after).finally(disarm)]);
+  const [cleanup] = await Promise.allSettled([runHook(container, "after", after).finally(cancelScheduled)]);
   if (outcome.status === "rejected" && cleanup.status === "rejected")
     throw new DavitError("unavailable", `${reasonOf(outcome.reason)}; ${reasonOf(cleanup.reason)}`);
   if (outcome.status === "rejected") throw outcome.reason;
@@ -62,7 +62,10 @@ async function findContainer(
   return services.flatMap((service) => running.filter(({ labels }) => labels["davit.service"] === service))[0]?.id;
 }
 
-/** Returns the command with a shell that notices failures inside a pipe, if it has a pipe and the container has one. */
+/**
+ * If the command is a shell pipeline, returns it with a shell that supports pipefail. Adds a warning if the container
+ * has no such shell.
+ */
 async function withPipefail(container: Container, name: string, argv: readonly string[]): Promise<readonly string[]> {
   const [program, flag, text = "", ...args] = argv;
   if (program !== "sh" || flag !== "-c" || !/(?<!\|)\|(?!\|)/.test(text)) return argv;
@@ -84,7 +87,10 @@ async function runHook(container: Container, name: string, argv: readonly string
   if (errorTail.trim() !== "") container.notes.push(`${name} printed: ${lastLines(errorTail)}`);
 }
 
-/** Outlasts a cancelled backup for a while, so that `after` runs, and does not overtake `before`. */
+/**
+ * Runs a command in the container. If the backup is cancelled, waits for the command for a grace period, so that
+ * `before` finishes and `after` still runs.
+ */
 async function exec({ host, id, signal }: Container, argv: readonly string[]): Promise<RunResult> {
   const grace = new AbortController();
   let timer: { cancel(): void } | undefined;
@@ -107,7 +113,11 @@ function lastLines(output: string): string {
  * Starts a unit that waits for the agent to die and then runs `docker exec` with these arguments. It reads them from a
  * file, so nothing needs quoting. Returns a function that cancels it.
  */
-async function armGuard(host: BackupHost, volumeId: string, execArgs: readonly string[]): Promise<() => Promise<void>> {
+async function scheduleOnAgentDeath(
+  host: BackupHost,
+  volumeId: string,
+  execArgs: readonly string[],
+): Promise<() => Promise<void>> {
   const unit = `davit-backup-${volumeId}`;
   const argsFile = join(host.runtimeDir, `${unit}.after`);
   // The unit of a killed agent may still be running its command.

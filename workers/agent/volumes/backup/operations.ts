@@ -17,7 +17,7 @@ const SFTP_SERVER_FOLDERS = ["/usr/lib/openssh", "/usr/libexec/openssh", "/usr/l
 
 type Operation<Input, Result> = (context: OperationContext, request: ResticRequest<Input>) => Promise<Result>;
 
-/** `run` starts the programs. */
+/** `run` executes external programs, such as restic. Tests pass their own. */
 export function createBackupOperations(run = runCaptured): {
   readonly [Name in keyof BackupOperations]: VolumeOperation<Name>;
 } {
@@ -44,7 +44,7 @@ export function createBackupOperations(run = runCaptured): {
     restoreSnapshot: exclusive(restic((open, input) => restoreSnapshot(open, input).then(noResult))),
     verifySnapshot: exclusive(restic(verifySnapshot)),
     checkBackupFolder: ({ volumes }, request) => checkBackupFolder(volumes, request),
-    // restic reports what went wrong in a session, so the server's exit code adds nothing.
+    // Ignore the SFTP server's exit code: restic reports any failure.
     serveSftp: async (context, { listener }) =>
       await servePeer(context, listener, [findSftpServer(), "-u", "077"]).then(noResult),
   };

@@ -1,6 +1,6 @@
-// Creates a repository on another node. `restic init` 0.14 connects twice, but a connection between nodes works only
-// once. So the volume's node makes the two files of an empty repository, and the other node stores them. They are
-// encrypted: that node needs neither restic nor the password.
+// Creates a restic repository on another node. In restic 0.14, `init` connects twice, but each connection between nodes
+// can be used only once. So the volume's node runs `init` locally, and the other node stores the two resulting files.
+// Both are encrypted, so the other node needs neither restic nor the password.
 
 import { existsSync } from "node:fs";
 import { mkdir, open, readdir, readFile, rename, rm } from "node:fs/promises";
@@ -35,7 +35,10 @@ export async function draftRepository(
   }
 }
 
-/** Changes nothing if `path` has a repository. A folder is one only once it has its config, so that comes last. */
+/**
+ * Does nothing if `path` is a repository already. The config file is written last, because it marks the folder as a
+ * repository.
+ */
 export async function storeRepository(path: string, { keyName, key, config }: EmptyRepository): Promise<void> {
   if (existsSync(join(path, "config"))) return;
   for (const folder of FOLDERS) await mkdir(join(path, folder), { recursive: true, mode: 0o700 });
@@ -45,7 +48,7 @@ export async function storeRepository(path: string, { keyName, key, config }: Em
       "conflict",
       `${path} holds backups, but its file config is missing: put it back, or name another path`,
     );
-  // restic would try the key of an interrupted attempt first, and then fail to read the config.
+  // Delete the keys of an interrupted attempt. restic would try them first, and then fail to read the config.
   for (const name of await readdir(join(path, "keys"))) await rm(join(path, "keys", name));
   await writeDurably(join(path, "keys", keyName), key);
   await writeDurably(join(path, "config"), config);

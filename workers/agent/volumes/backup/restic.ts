@@ -83,7 +83,7 @@ export function resticError({ exitCode, errorTail }: RunResult): DavitError {
   return new DavitError("unavailable", describeResticFailure(errorTail) || `restic exited with code ${exitCode}`);
 }
 
-/** Also deletes the folders that a killed agent has left. */
+/** Creates a temporary folder for secrets, and deletes such folders of earlier agent processes. */
 async function createSecretsDir({ runtimeDir }: BackupHost): Promise<string> {
   const parent = join(runtimeDir, "backup-secrets");
   const prefix = `${process.pid}-`;

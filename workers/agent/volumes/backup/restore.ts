@@ -1,5 +1,5 @@
-// Restores a snapshot into a Docker volume beside the real one: into the staging volume for a restore, or into a
-// temporary volume for a verification. Neither touches the volume's data.
+// Restores a restic snapshot into a separate Docker volume: a staging volume for a restore, or a temporary volume for a
+// verification. The original volume is not changed.
 
 import { readdir } from "node:fs/promises";
 import { basename, dirname } from "node:path";
@@ -85,7 +85,10 @@ async function restoreInto(restic: Restic, request: RestoreRequest, path: string
     );
 }
 
-/** The size of a snapshot includes the holes of sparse files. They are estimated from the volume's present files. */
+/**
+ * Throws if the restore would not fit on the disk. A snapshot's size includes the holes of sparse files, so their size
+ * is estimated from the volume's current files and subtracted.
+ */
 async function ensureRoom(
   { host }: Restic,
   { volume, snapshot, mayDeletePrevious }: RestoreRequest,

@@ -10,11 +10,11 @@ import { type Restic, resticError } from "./restic.ts";
 import { unlessVanished } from "./walk.ts";
 
 const MAX_REMEMBERED_SIZES = 2_000;
-/** Freeing space takes long, so once a week is enough. */
+/** `restic forget --prune` is slow, so it runs only once a week. */
 const PRUNE_INTERVAL_MS = 7 * 86_400_000;
 
 export async function initRepository(restic: Restic, format: number): Promise<void> {
-  // Earlier versions know only the first format, and have no option for it.
+  // restic before 0.14 supports only repository version 1, and lacks this option.
   const result = await restic.runOrGiveUp([
     "init",
     ...((await restic.isAtLeast(14)) ? [`--repository-version=${format}`] : []),
@@ -57,7 +57,10 @@ export async function markIncomplete(restic: Restic, snapshot: string): Promise<
   await restic.mustRun(["tag", "--add", INCOMPLETE_TAG, snapshot]);
 }
 
-/** Incomplete snapshots form a group of their own, so that they never displace a complete one. */
+/**
+ * Applies the retention policy. Snapshots are grouped by tag, so incomplete ones never count towards the complete ones
+ * to keep.
+ */
 export async function forgetSnapshots(restic: Restic, keep: Retention): Promise<void> {
   const marker = join(restic.workDir, "pruned");
   const prunedMs = (await unlessVanished(stat(marker)))?.mtimeMs ?? -Infinity;

@@ -1,6 +1,6 @@
-// Reads and writes the history file beside a volume's data. davit 0.2.0 does not know this file, and after
-// `davit upgrade --back` it can replace the data under it. So the file names the data folder that it describes, and it
-// is ignored for any other.
+// Reads and writes the history file that is stored next to a volume's data folder. After `davit upgrade --back`, davit
+// 0.2.0 can replace the data without updating this file. So the file records the folder's inode, and is ignored if that
+// no longer matches.
 
 import type { DataHistory } from "../../../../src/core/model/data-history.ts";
 import type { EngineVolume } from "../../../../src/ports/engine-volumes.ts";
@@ -18,7 +18,7 @@ type HistoryFile = {
   readonly operationId?: string;
 };
 
-/** The data of a volume on this node. `operationId` is the activation that delivered it. */
+/** The data of a volume on this node. `operationId` identifies the move, import, restore or sync that put it here. */
 export type VolumeData = {
   readonly folder: DataFolder;
   readonly history?: DataHistory;

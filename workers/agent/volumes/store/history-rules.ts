@@ -1,10 +1,11 @@
-// Decides how the history of a volume's data changes, and what happens to data that an activation replaces. Has no side
-// effects.
+// Contains the rules for a volume's history, which records where its data came from and whether it is the primary data,
+// a replica or stale. Also decides whether existing data may be replaced or deleted by an activation, the step that
+// makes staged data the volume's data. Pure.
 
 import {
   type DataHistory,
   includesGeneration,
-  isNewChoice,
+  isNewGeneration,
   type Lineage,
   mayUseData,
   nextLineage,
@@ -47,19 +48,21 @@ export function historyWithRole(
 function primaryHistory(
   history: DataHistory | undefined,
   volume: string,
-  assigned: Lineage | undefined,
+  assignedLineage: Lineage | undefined,
   newId: string,
 ): DataHistory {
-  if (history === undefined) return { volume, dataId: newId, lineage: assigned ?? nextLineage(newId), role: "primary" };
-  // Replaced data has a volume of its own, which a user may mount to look at it.
+  if (history === undefined)
+    return { volume, dataId: newId, lineage: assignedLineage ?? nextLineage(newId), role: "primary" };
+  // The names differ for old data that was kept as a separate volume. Users may mount it, and its history does not
+  // change.
   if (history.volume !== volume) return history;
-  if (!mayUseData(history, assigned)) throw supersededError(volume, history);
-  if (!isNewChoice(history, assigned)) return history;
+  if (!mayUseData(history, assignedLineage)) throw supersededError(volume, history);
+  if (!isNewGeneration(history, assignedLineage)) return history;
   const { supersededBy, ...rest } = history;
   return {
     ...rest,
     dataId: history.role === "stale" ? newId : history.dataId,
-    lineage: nextLineage(assigned.generation, assigned, history.lineage, supersededBy?.lineage),
+    lineage: nextLineage(assignedLineage.generation, assignedLineage, history.lineage, supersededBy?.lineage),
     role: "primary",
   };
 }
@@ -95,8 +98,8 @@ export function checkReplaceable({ folder, history }: VolumeData, request: Activ
 }
 
 /**
- * Whether an activation may delete the data that it replaces. That is so only for an earlier replica of the same data,
- * and an empty volume never deletes a full one.
+ * Whether an activation may delete the existing data. That is allowed if it is empty, or if it is an earlier replica of
+ * the same data and the staged data is not empty.
  */
 export function isDisposable(
   { folder, history }: VolumeData,

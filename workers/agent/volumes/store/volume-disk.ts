@@ -18,16 +18,16 @@ export type DataFolder = {
 
 /** Every change is atomic, and on disk when it resolves. */
 export interface VolumeDisk {
-  /** Returns undefined if the volume has no data folder, as in the middle of an activation. */
+  /** Returns undefined if the volume has no data folder, which happens briefly while its data is being replaced. */
   statData(volume: EngineVolume): Promise<DataFolder | undefined>;
   /** Reads a file beside the data. Returns undefined if it does not exist. */
   readFile(volume: EngineVolume, name: string): Promise<string | undefined>;
   writeFile(volume: EngineVolume, name: string, text: string): Promise<void>;
   /** Moves the data folder to another volume, whose own data folder must be empty or absent. */
   moveData(from: EngineVolume, to: EngineVolume): Promise<void>;
-  /** Takes the data folder out of the volume, for `deleteRetiredData`. */
+  /** Renames the data folder to RETIRED_FOLDER, where `deleteRetiredData` deletes it later. */
   retireData(volume: EngineVolume): Promise<void>;
-  /** Succeeds if there is none. This is not atomic. */
+  /** Deletes RETIRED_FOLDER if it exists. Unlike the other methods, this is not atomic. */
   deleteRetiredData(volume: EngineVolume): Promise<void>;
 }
 

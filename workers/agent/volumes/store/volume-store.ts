@@ -1,5 +1,6 @@
-// Keeps the history of the volumes on this node, refuses tasks on superseded data, and turns staged data into a
-// volume's data without deleting what it replaces. Each operation can be killed at any point and run again.
+// Manages the volumes on this node. It records the history of their data, refuses to start tasks on outdated data, and
+// replaces a volume's data with staged data while keeping the old data. Each operation can be killed at any point and
+// run again.
 
 import type { DataHistory } from "../../../../src/core/model/data-history.ts";
 import type { VolumeAssignment } from "../../../../src/core/model/assignments.ts";
@@ -18,7 +19,7 @@ import { HistoryFiles, type VolumeData } from "./history-files.ts";
 import { activatedHistory, checkReplaceable, historyWithRole, isDisposable, replacedHistory } from "./history-rules.ts";
 import type { VolumeDisk } from "./volume-disk.ts";
 
-/** How often the time of use is saved while a container has the volume. Each save syncs the disk. */
+/** How often the last-used time is saved while a container mounts the volume. Each save syncs the disk. */
 const USE_RECORD_INTERVAL_MS = 60_000;
 
 export type VolumeStoreInput = {
@@ -41,7 +42,7 @@ export class VolumeStore {
     this.#files = new HistoryFiles(input.disk, input.clusterId);
   }
 
-  /** Lists all volumes that have data. Also updates the time of use of those that a container has. */
+  /** Lists all volumes that have data. Also updates the last-used time of those that a running container mounts. */
   async list(): Promise<readonly StoredVolume[]> {
     const result: StoredVolume[] = [];
     for (const volume of await this.#input.volumes.list()) {
@@ -65,7 +66,7 @@ export class VolumeStore {
     for (const { name, lineage } of volumes) {
       const assignment = { role: "primary", ...(lineage === undefined ? {} : { lineage }) } as const;
       const history = await this.#assignRole({ volume: name, assignment });
-      // No decision depends on the time of use, so the task does not wait for it.
+      // The last-used time is only informational, so the task does not wait for it to be saved.
       if (history !== undefined) void this.#recordUse(name);
     }
   }
@@ -125,7 +126,10 @@ export class VolumeStore {
     return target;
   }
 
-  /** Moves replaced data to a volume of its own. If an earlier attempt has filled that volume, takes another name. */
+  /**
+   * Moves the old data to a separate volume with this name. Adds a suffix to the name if that volume has data from an
+   * earlier attempt.
+   */
   async #setAside(existing: OpenVolume, successor: DataHistory, name: string): Promise<void> {
     const { volumes, disk, clusterId, newId } = this.#input;
     const isTaken = (await this.#open(name))?.folder.isEmpty === false;

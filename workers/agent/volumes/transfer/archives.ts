@@ -10,7 +10,10 @@ import { isDiskFull, isHarmless } from "./file-errors.ts";
 import { dataPathOf, isSpaceUsedUp, noSpaceError } from "./volume-access.ts";
 import withoutUserNamesScript from "./without-user-names.sh" with { type: "text" };
 
-/** The extended attributes that programs set. Those of the host's security policies are not copied. */
+/**
+ * The extended attributes that are copied. Those that belong to the host's security policy, such as SELinux labels, are
+ * left out.
+ */
 export const COPIED_XATTRS = ["user.*", "trusted.*", "security.capability", "security.NTACL"];
 const ATTRIBUTE_OPTIONS = [
   "--numeric-owner",
@@ -18,7 +21,10 @@ const ATTRIBUTE_OPTIONS = [
   "--xattrs",
   ...COPIED_XATTRS.map((name) => `--xattrs-include=${name}`),
 ];
-/** The free space is checked after this much of an archive. It is far less than the reserve of any real disk. */
+/**
+ * Free space is checked each time this many bytes were unpacked. That is much less than the space that is kept free on
+ * any real disk.
+ */
 const SPACE_CHECK_INTERVAL_BYTES = 1024 * 1024;
 
 const WITHOUT_USER_NAMES = ["unshare", "--mount", "sh", "-c", withoutUserNamesScript, "davit-export"];

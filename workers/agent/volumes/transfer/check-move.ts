@@ -70,7 +70,10 @@ async function checkNoUnmanagedUsers(context: OperationContext, volume: string):
   );
 }
 
-/** Data with a history can come from an earlier attempt of the move. The activation decides about it. */
+/**
+ * Throws if the node has data under this name that davit does not manage. Data with a history file passes: it may come
+ * from an earlier attempt, and is checked again before it is replaced.
+ */
 async function checkNoUnmanagedData(context: OperationContext, volume: string, isKnown: boolean): Promise<void> {
   const existing = await context.volumes.inspect(volume);
   if (existing === undefined) return;

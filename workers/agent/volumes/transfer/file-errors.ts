@@ -1,5 +1,5 @@
-// Tells harmless messages of find, tar and rsync from failures. Their exit codes do not distinguish a read error from a
-// file that a running service has deleted. Pure.
+// Classifies the error messages of find, tar and rsync as harmless or fatal. Their exit codes do not distinguish a read
+// error from a file that a running service has deleted. Pure.
 
 const XATTRS_UNSUPPORTED = /xattr(at)?: Operation not supported$/;
 
@@ -12,7 +12,7 @@ const FILE_CHANGED = new RegExp(
     "Too many levels of symbolic links",
     "Cannot readlink: Invalid argument",
     "readlink.* failed: Invalid argument",
-    // An extended attribute was removed. rsync also reports a file that has shrunk in this way.
+    // Reported if an extended attribute was removed. rsync also reports this if a file has shrunk.
     "No data available",
     "File removed before we read it",
     "file changed as we read it",
@@ -22,7 +22,7 @@ const FILE_CHANGED = new RegExp(
   ].join("|")})( \\(\\d+\\))?$`,
 );
 
-/** With `isFinal`, nothing may write to the volume, so a file that has changed is a failure too. */
+/** `isFinal` means that the volume's containers are stopped or paused. A changed file is then a failure too. */
 export function isHarmless(line: string, isFinal: boolean): boolean {
   return XATTRS_UNSUPPORTED.test(line) || (!isFinal && FILE_CHANGED.test(line));
 }

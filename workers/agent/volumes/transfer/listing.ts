@@ -7,8 +7,8 @@ import { mustRunProgram, programError, runProgram } from "../program.ts";
 import { isHarmless } from "./file-errors.ts";
 
 /**
- * The format of a listing's records. The inode number and ctime show every change of a file, also one that keeps its size
- * and mtime, and also another file that has come to this path because a folder was renamed.
+ * The `find -printf` format of a listing's records. The inode number and ctime reveal changes that keep the size and
+ * mtime, and files that took another file's path when a folder was renamed.
  */
 const RECORD_FORMAT = String.raw`%i %C@ %y %n %b %s %p\0`;
 
@@ -44,7 +44,7 @@ export type ListOptions = {
   readonly workDir: string;
   readonly isFinal: boolean;
   readonly signal: AbortSignal;
-  /** The files to write: the sorted listing, and the paths of everything below the top folder but regular files. */
+  /** Optional output files: the sorted listing, and the paths of all entries that are not regular files. */
   readonly outputs?: { readonly listing: string; readonly nonRegular: string };
 };
 

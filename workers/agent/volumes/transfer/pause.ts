@@ -1,4 +1,5 @@
-// Pauses the containers of volumes for the last pass of a replica sync, so that the replica shows one moment.
+// Pauses the containers that use a volume during the last pass of a replica sync, so that the replica is a consistent
+// snapshot.
 
 import { randomUUID } from "node:crypto";
 import { DavitError } from "../../../../src/core/model/errors.ts";

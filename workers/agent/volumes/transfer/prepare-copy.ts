@@ -1,5 +1,6 @@
-// Describes and creates the staging volume of a copy on the target node. The staging volume of a replica starts as hard
-// links to the complete replica. rsync replaces changed files by renaming, so the complete replica never changes.
+// Describes and creates the staging volume, a temporary volume on the target node that receives a copy. For a replica
+// sync, it starts as hard links to the files of the previous replica. rsync replaces changed files by renaming, so the
+// previous replica never changes.
 
 import { readFile, rm, stat, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
@@ -11,8 +12,8 @@ import { listFiles } from "./listing.ts";
 import { checkSpace } from "./volume-access.ts";
 
 /**
- * A file beside the staged data, with its folder IDs. It is written last, so a staging volume without it is incomplete
- * or comes from another kind of operation.
+ * Lists the IDs of the staged folder and of the replica that it was linked from. It is written last, so a staging
+ * volume without this file is incomplete or was created by an import or restore.
  */
 const FOLDER_IDS_FILE = "davit-folder-ids";
 
@@ -48,7 +49,10 @@ export const prepareCopy: VolumeOperation<"prepareCopy"> = async (context, reque
   }
 };
 
-/** Only regular files stay linked. rsync would change the owner or time of a symbolic link or device in place. */
+/**
+ * Hard-links the regular files only. Symbolic links and devices are left out, because rsync would change their owner or
+ * time in place.
+ */
 async function linkFiles(from: string, to: string, signal: AbortSignal): Promise<void> {
   const action = "cannot prepare the next copy";
   await mustRunProgram(action, ["cp", "--archive", "--link", `${from}/.`, `${to}/`], { signal });
@@ -69,7 +73,10 @@ async function findReplica({ volumes }: OperationContext, { volume, isReplica }:
   return path === undefined || folderId === undefined ? undefined : { path, folderIds: [folderId] };
 }
 
-/** The ID survives the rename that activates a staging volume. The creation time tells reused inode numbers apart. */
+/**
+ * Returns an ID that stays the same when the folder is renamed. It includes the creation time, because inode numbers
+ * are reused.
+ */
 async function folderIdOf(path: string): Promise<string> {
   const { ino, birthtimeNs } = await stat(path, { bigint: true });
   return `${ino}-${birthtimeNs}`;

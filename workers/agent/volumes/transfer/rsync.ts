@@ -37,7 +37,8 @@ async function stepOptions(step: SendStep, sendList: string): Promise<readonly s
     // With --ignore-times, rsync rewrites each listed file, even if only its mode or owner differs.
     ..."--from0 --ignore-times --force --links --hard-links --devices --specials".split(" "),
     `--files-from=${sendList}`,
-    // Both options cost time. Without compression, holes would cross the network as zeros.
+    // --sparse and --compress are slow, so they are used only for data with holes. Without --compress, holes are sent
+    // as zeros.
     ...(step.holeBytes > 0 ? ["--sparse"] : []),
     ...(step.holeBytes > step.space.bytes ? ["--compress"] : []),
   ];
@@ -68,7 +69,7 @@ export const receiveFiles: VolumeOperation<"receiveFiles"> = async (context, { v
   try {
     const argv = ["rsync", "--server", "--daemon", `--config=${config}`, "."];
     const result = await whileSpaceLasts(context, path, (signal) => servePeer({ ...context, signal }, peer, argv));
-    // The sender receives all messages about single files, and judges them.
+    // Errors about single files are ignored here, because the sender receives and checks them.
     if (result.exitCode !== 0 && !PARTIAL_EXIT_CODES.has(result.exitCode)) {
       const errors = [...result.errors, ...(await readFile(log, "utf8").catch(() => "")).split("\n").slice(-6, -1)];
       if (errors.some(isDiskFull)) throw noSpaceError("the disk is full");
@@ -81,14 +82,19 @@ export const receiveFiles: VolumeOperation<"receiveFiles"> = async (context, { v
   return null;
 };
 
-/** Only root may call chroot. Without it, the daemon would also rewrite the targets of absolute symbolic links. */
+/**
+ * Uses chroot when running as root. Without chroot, the daemon would rewrite the targets of absolute symbolic links.
+ */
 function daemonConfig(path: string, log: string): string {
   const privileges = process.getuid?.() === 0 ? ["use chroot = yes", "uid = 0", "gid = 0"] : ["use chroot = no"];
   const module = [`path = ${path}`, "read only = no", "write only = yes", "numeric ids = yes", "munge symlinks = no"];
   return [`log file = ${log}`, "reverse lookup = no", `[${MODULE}]`, ...module, ...privileges, ""].join("\n");
 }
 
-/** Aborts `run` before the disk is full. The data can grow after its size was checked, and so can other data. */
+/**
+ * Aborts `run` before the disk is full. The check before the copy is not enough, because the data can grow and other
+ * programs write too.
+ */
 async function whileSpaceLasts<Result>(
   { clock, signal }: OperationContext,
   path: string,

@@ -1,5 +1,6 @@
-// Selects the files that a copy pass sends. The source keeps a listing of what it has sent to each folder of the target,
-// and compares its files with that. rsync's own comparison would miss a changed file that keeps its size and mtime.
+// Selects the files that the next rsync pass of a volume copy must send. The source node keeps a listing of the files
+// that it has already sent, and compares the current files with it. rsync's own comparison would miss a changed file
+// that keeps its size and mtime.
 
 import { createReadStream, existsSync } from "node:fs";
 import { open, readdir, rename, rm, statfs } from "node:fs/promises";
@@ -40,7 +41,7 @@ export const scanChanges: VolumeOperation<"scanChanges"> = async (context, reque
       "unavailable",
       `container ${writers.map(({ name }) => name).join(", ")} uses volume ${volume}`,
     );
-  // A write through a memory map changes the file's ctime only if the page was clean.
+  // Flush dirty pages first: a write through a memory map updates the file's ctime only if the page was clean.
   await mustRunProgram("cannot sync the disk", ["sync", "--file-system", path], { signal });
   const workDir = await listingsDirOf(context, request);
   // Folders and links are always sent. That restores the times of folders, and costs little.
