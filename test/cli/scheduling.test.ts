@@ -82,6 +82,7 @@ describe("scheduling", () => {
     expect(await done).toBe(0);
     expect(cli.stdout).toBe("n1 is empty\n");
     expect(cli.stderr).toContain("shop_web.1 has no other node: 1 node is draining\n");
+    expect(cli.stderr).toContain("the data of shop_data is still on n1");
     await client("PATCH /v1/nodes/{ref}", { ref: "n1", body: { availability: "active" } });
     expect("drainUntil" in (await client("GET /v1/nodes/{ref}", { ref: "n1" }))).toBe(false);
     await expect(

@@ -42,6 +42,19 @@ export async function printSecondCopies(context: CliContext, { name }: NodeView)
   );
 }
 
+/** Prints the volumes whose current data is only on a drained node, so that nobody takes its disk for unused. */
+export async function printRemainingData(context: CliContext, { name }: NodeView): Promise<void> {
+  const client = await context.client();
+  const names = (await client("GET /v1/volumes"))
+    .filter(({ nodes, services = [] }) => services.length > 0 && nodes.length === 1 && nodes[0] === name)
+    .map((volume) => volume.name);
+  if (names.length === 0) return;
+  printInfo(
+    context,
+    `the data of ${names.join(", ")} is still on ${name}. Before you give up the host, move it: davit volume move ${names[0]} NODE`,
+  );
+}
+
 /** Formats the services and their volumes, such as "shop_db (shop_data); shop_web (shop_files)". */
 export function formatBoundVolumes(volumes: readonly BoundVolume[]): string {
   return volumes.map(({ volume, services: users }) => `${users.join(", ")} (${volume.name})`).join("; ");

@@ -10,7 +10,7 @@ import { waitForChange } from "../poll.ts";
 import { nodeNames, oneRef } from "../refs.ts";
 import { waitForTransfer } from "../volume/data.ts";
 import { DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../wait.ts";
-import { findBoundVolumes, formatBoundVolumes, printSecondCopies } from "./bound-volumes.ts";
+import { findBoundVolumes, formatBoundVolumes, printRemainingData, printSecondCopies } from "./bound-volumes.ts";
 
 const MAX_LISTED_TASKS = 8;
 
@@ -150,6 +150,7 @@ async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: 
     context,
     remainingTasks.length === 0 ? `${node.name} is empty` : renderUnstoppedTasks(node.name, remainingTasks),
   );
+  await printRemainingData(context, node);
 }
 
 /** Throws `conflict` if another command has cancelled the drain. */
