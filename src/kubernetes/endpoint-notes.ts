@@ -27,7 +27,7 @@ export function noteEndpoint({ spec, note }: ServiceContext): void {
   for (const { name, service } of spec.links ?? [])
     note(
       "links",
-      `${service} does not have the name '${name}' here`,
+      `in Kubernetes, the name '${name}' does not lead to ${service}`,
       `add a Service named ${name}, or call it by its own name`,
     );
   if (policy === undefined) return;

@@ -90,7 +90,7 @@ export function createRepositoryClient(
                 start: (listener, options) => operations.stream(repositoryNode, "serveSftp", { listener }, options),
               },
             );
-      return (await result) as ResticResult<Name>;
+      return await result;
     },
     init: async (target, format) => {
       const { node, repositoryNode = node, hasOldAgent } = target;

@@ -47,7 +47,7 @@ test("the error for a changed host key has the command that accepts it, and only
 test("if a jump host is down, the error calls it a jump host, and the remedy is about it", async () => {
   const [host, bastion] = [await startHost(), await startHost()];
   const node = nodeAt("n3", host.target.host, host.target.port, { jump: [hopOf(bastion)] });
-  await closeFakeHosts();
+  closeFakeHosts();
   const message = await links.control(node).then(() => "", String);
   expect(message).toContain("cannot connect to the jump host ");
   const facts = { coordinatorVersion: "", isFailoverSuspended: false, coordinatorPauseOf: () => undefined };

@@ -23,7 +23,7 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
   {
     name: "a renewal extends task leases before its assignments are stored",
     in: "confirmLease",
-    find: "const isStored = ({ requiredVersion: work }: PendingRenewal): boolean => storedVersion !== undefined && compareDocumentVersions(work, storedVersion) <= 0;",
+    find: "const isStored = ({ requiredVersion }: PendingRenewal): boolean => storedVersion !== undefined && compareDocumentVersions(requiredVersion, storedVersion) <= 0;",
     replace: "const isStored = (_: PendingRenewal): boolean => storedVersion !== undefined;",
     faults: [...PARTITION_FAULTS, "agent's disk slow"],
   },

@@ -48,7 +48,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backups of a new volume push out those of the earlier volume",
-    in: "VolumeBackupController.#claim",
+    in: "VolumeBackupController.#claimRepository",
     find: 'if (refusal !== undefined) throw new DavitError("conflict", refusal);',
     replace: "",
     actions: ["backup", "remove stack"],
@@ -91,7 +91,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "davit does not say that no node can take the second copy",
     in: "planReplica",
-    find: "noteNoReplica(state, volumeIds, placement.reason)",
+    find: "setNoReplicaReason(state, volumeIds, placement.reason)",
     replace: "[]",
     actions: ["drain", "lose node"],
   },

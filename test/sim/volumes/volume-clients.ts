@@ -209,7 +209,7 @@ export class SimVolumeClients implements VolumeClients {
         if (!network.isOpen(route.toReversed())) return;
         scheduler.after(network.delayMs(route), this.#lifetime, () => (timeout.cancel(), settle()));
       };
-      scheduler.after(network.delayMs(route) + host.chance.exponential(CALL_MS), host.agentLife, async () => {
+      const serve = async (): Promise<void> => {
         if (action !== undefined) journal.write(host.name, action);
         try {
           const result = await work(this.#model.diskOf(host), host);
@@ -217,7 +217,8 @@ export class SimVolumeClients implements VolumeClients {
         } catch (error) {
           respond(() => reject(error));
         }
-      });
+      };
+      scheduler.after(network.delayMs(route) + host.chance.exponential(CALL_MS), host.agentLife, () => void serve());
     });
   }
 }

@@ -45,7 +45,14 @@ export async function withHooks<Result>(
   const after = hooks.after && (await withPipefail(container, "after", hooks.after));
   const cancelScheduled = after && (await scheduleOnAgentDeath(host, volumeId, [id, ...after]));
   const [outcome] = await Promise.allSettled([runHook(container, "before", before).then(action)]);
-  const [cleanup] = await Promise.allSettled([runHook(container, "after", after).finally(cancelScheduled)]);
+  const runAfter = async (): Promise<void> => {
+    try {
+      await runHook(container, "after", after);
+    } finally {
+      await cancelScheduled?.();
+    }
+  };
+  const [cleanup] = await Promise.allSettled([runAfter()]);
   if (outcome.status === "rejected" && cleanup.status === "rejected")
     throw new DavitError("unavailable", `${reasonOf(outcome.reason)}; ${reasonOf(cleanup.reason)}`);
   if (outcome.status === "rejected") throw outcome.reason;
