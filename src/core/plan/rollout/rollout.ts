@@ -224,7 +224,9 @@ function complete(
   const { nowMs } = builder.view;
   const convergedAtMs = rollout.convergedAtMs ?? nowMs;
   builder.saveRollout({ ...rollout, state, message, convergedAtMs, completedAtMs: nowMs }, message);
-  const isClean = rollout.failedTaskIds.length <= (rollout.ignoredFailures ?? 0) || rollout.fromVersion === undefined;
+  // A task that was failing before this rollout began is counted only in `unhealthy`.
+  const failureCount = Math.max(rollout.failedTaskIds.length, rollout.unhealthy ?? 0);
+  const isClean = failureCount <= (rollout.ignoredFailures ?? 0) || rollout.fromVersion === undefined;
   if (isClean && versionOf(rollout.toVersion)?.stable === false)
     builder.steps.push({ kind: "markStable", service, version: rollout.toVersion });
 }

@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { asId } from "../../../../src/core/model/ids.ts";
 import { updateStatusOf } from "../../../../src/core/plan/rollout/rollout.ts";
 import { template, WorldModel } from "../../../fakes/world-model.ts";
-import { ON_SSD, running, three, versions } from "./rollout-fixtures.ts";
+import { ON_SSD, one, running, three, versions } from "./rollout-fixtures.ts";
 
 function stateOf(world: WorldModel): string | undefined {
   return world.state.rollout.get("web")?.state;
@@ -83,6 +83,20 @@ describe("a failed version", () => {
     world.run(30_000);
     expect(stateOf(world)).toBe("rollback_paused");
     expect(world.told.filter((line) => line.startsWith("roll web back")).length).toBe(1);
+    expect(world.plan()).toEqual([]);
+  });
+
+  test("a rollback to a version whose task keeps failing does not mark that version as stable", () => {
+    const world = running(one);
+    world.broken.add("web:v2");
+    world.deploy("web", one, template({ image: "web:v2" }));
+    world.run(30_000);
+    world.deploy("web", one, template({ image: "web:v3", placement: ON_SSD }));
+    world.run(30_000);
+    world.rollBack("web", 2);
+    world.run(30_000);
+    expect(world.state.rollout.get("web")).toMatchObject({ state: "rolled_back", unhealthy: 1 });
+    expect(world.state.serviceVersion.get("web/2")?.stable).toBe(false);
     expect(world.plan()).toEqual([]);
   });
 
