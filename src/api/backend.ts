@@ -66,7 +66,7 @@ export interface Backend {
   world(): World;
   /** Returns the revision of the last commit. */
   revision(): number;
-  /** Returns the epoch: the sequence number of this start of the coordinator. */
+  /** Returns the epoch: the sequence number of the current coordinator run. */
   epoch(): number;
   /** Wall-clock milliseconds since 1970. */
   nowMs(): number;
@@ -127,8 +127,8 @@ export interface Backend {
     signal: AbortSignal,
   ): Promise<void>;
   /**
-   * Logs in to a node, at `address` if given, and returns its host keys and those of its jump hosts. Rejects unless one
-   * of them has this fingerprint and the others are unchanged.
+   * Logs in to a node, at `address` if given. Returns the host keys of the node and of its jump hosts. Rejects unless
+   * one of these keys has the given fingerprint and the other keys are unchanged.
    */
   verifyHostKey(id: NodeId, fingerprint: string, address?: SshAddress): Promise<Pick<Node, "hostKey" | "jump">>;
   /**

@@ -50,7 +50,10 @@ function hintForVolume(world: World, nowMs: number, volume: Volume): string | un
   return isMissing === true ? recoveryAdvice(view, ageMsOf, view.nodes[0]) : undefined;
 }
 
-/** A restore or a `forget` changes the node of one volume, while a task needs all of its volumes on the same node. */
+/**
+ * Returns the hint for volumes that are on different nodes. A task needs all of its volumes on the same node, but a
+ * restore or `davit volume forget` can assign a single volume to another node.
+ */
 function hintForSplitVolumes({ state }: World, volumes: readonly Volume[]): string | undefined {
   const located = volumes.flatMap(({ id, name }) => {
     const [nodeId, ...otherNodeIds] = state.volumePin.get(id)?.nodeIds ?? [];
@@ -63,7 +66,11 @@ function hintForSplitVolumes({ state }: World, volumes: readonly Volume[]): stri
   return `${first.name} is on ${first.node} and ${other.name} is on ${other.node}, but a task needs both on one node. Run ${moves}. To go on without the data on ${other.node}, run davit volume forget ${other.name} --node ${first.node}`;
 }
 
-/** No task starts on an old copy by itself, so the volumes that were given up need a node without one. */
+/**
+ * Returns the hint for a task that is blocked by outdated copies of its volumes. A volume whose data was abandoned has
+ * no node. davit never starts a task on an outdated copy automatically, so such a volume needs a node that has no
+ * outdated copy of it.
+ */
 function hintForOldCopies({ state, presence }: World, volumes: readonly Volume[]): string | undefined {
   const pins = volumes.map((volume) => ({ volume, nodeIds: [], staleNodeIds: [], ...state.volumePin.get(volume.id) }));
   const located = pins.find(({ nodeIds }) => nodeIds.length > 0);

@@ -1,5 +1,5 @@
-// Resolves image tags to digests for deployments, updates and restarts. Nodes ask the registries, because they have the
-// network access and the CA certificates that pulls use, and the coordinator may not.
+// Resolves image tags to digests for deployments, updates and restarts. The nodes query the registries, because they
+// have the network access and the CA certificates for pulling images. The coordinator may lack both.
 
 import type { ImageCheckView } from "../contract/images.ts";
 import type { Command, DigestLookup, DigestSource } from "../core/commands/command.ts";
@@ -20,9 +20,9 @@ const LOCAL_IMAGE_REASON = "it was built or loaded on a node";
 type ResolvedCommand<Result> = { readonly command: Command<Result>; readonly warnings: readonly string[] };
 
 /**
- * Looks up the tags that the command needs, and returns the command with their digests. If a tag cannot be resolved,
- * the command runs without a new digest. The exception is `pull`: it throws `unavailable` if the service already has a
- * digest for that tag.
+ * Resolves the image tags that the command needs, and returns a command that uses the resulting digests. If a tag
+ * cannot be resolved, the command runs without a new digest. But if `pull` is set and the service already has a digest
+ * for that tag, this function throws `unavailable`.
  */
 export async function withImageDigests<Result>(
   backend: Backend,
@@ -108,8 +108,8 @@ async function resolveTag(backend: Backend, { image, refresh }: DigestLookup): P
     return { reason: "no node can ask its registry: the nodes are down, or their agents need davit upgrade" };
   const localDigests = new Set(nodes.filter(({ isPresent }) => isPresent).map(({ digest }) => digest));
   if (!refresh && localDigests.has(undefined)) return { reason: LOCAL_IMAGE_REASON };
-  // As in Docker, an image that a node already has is not updated. Check that the registry has it too, for the other
-  // nodes.
+  // As in Docker, an image that a node already has is not updated. The registry is still asked for that image's digest,
+  // because the other nodes must be able to pull the same image.
   const reference = !refresh && localDigests.size === 1 ? `${image}@${[...localDigests].join("")}` : image;
   return await askRegistry(
     backend,

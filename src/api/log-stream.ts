@@ -111,7 +111,7 @@ class LogReader {
     };
     const { follow = false, since } = this.#query;
     const resumeAt = this.#lastLineAt.get(task.id);
-    // `tail` shortens only what was written before this stream.
+    // When the stream follows the logs, `tail` applies only to tasks that started before the stream was opened.
     const tail = follow && !this.#earlierTaskIds.has(task.id) ? undefined : this.#query.tail;
     const options =
       resumeAt === undefined
@@ -135,7 +135,10 @@ class LogReader {
   }
 }
 
-/** A container that crashes at once may never be reported as running. */
+/**
+ * Whether the task may have written logs. Ended tasks count too, because a container that crashes immediately may never
+ * be reported as running.
+ */
 function hasOutput(status: TaskStatus | undefined): status is TaskStatus {
   return status !== undefined && ["running", "failed", "complete"].includes(status.state);
 }

@@ -1,12 +1,16 @@
-// Holds the specifications that `davit run` sends before it connects, because a WebSocket request has no body. They
-// stay in memory only, so a command line that is killed between its two requests leaves nothing behind.
+// Holds the specifications (templates) of `davit run` containers. A WebSocket request has no body, so the CLI sends the
+// template in a separate request before it connects. Templates stay in memory only, so nothing is left behind if the
+// CLI is killed between the two requests.
 
 import { randomUUID } from "node:crypto";
 import type { OneOffTemplate } from "../core/commands/one-off.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { Clock } from "../ports/clock.ts";
 
-/** The command line connects at once, so this only has to cover a slow connection. */
+/**
+ * How long a template is kept. The CLI connects right after it sends the template, so this only has to allow for a slow
+ * connection.
+ */
 const LIFETIME_MS = 60_000;
 /** A template may have several megabytes of config files. */
 const MAX_TEMPLATES = 32;
@@ -31,7 +35,7 @@ export class OneOffTemplates {
     return id;
   }
 
-  /** Returns a template once. Throws `not_found`. */
+  /** Removes a template and returns it. Throws `not_found`. */
   take(id: string, serviceName: string): OneOffTemplate {
     const template = this.#byId.get(id);
     if (template?.stack.services[0]?.name !== serviceName)

@@ -19,7 +19,10 @@ const SLOW_START_MS = 3_000;
 
 type TerminalSize = { readonly cols: number; readonly rows: number };
 
-/** Returns a stream of exec frames. Pulling an image can take minutes, so later failures arrive as error frames. */
+/**
+ * Creates the one-off service and returns a stream of exec frames. It does not wait for the container, because pulling
+ * an image can take minutes. Failures after the return are sent as error frames.
+ */
 export async function openOneOff(
   deps: ApiDependencies,
   actor: Actor,

@@ -255,7 +255,7 @@ function convergedOutcome(
   rollout: Rollout,
   waitMonitor: boolean,
 ): Outcome {
-  // A rollback is not reported for a later change, such as scaling.
+  // Do not report the rollback if the service was changed again afterwards, for example by scaling.
   const isLatestChange = (rollout.completedAtMs ?? 0) >= service.updatedAtMs;
   if (rollout.state === "rolled_back" && isLatestChange)
     return { state: "rolled_back", done: true, ok: service.isAutoRollback !== true, message: rollout.message };
@@ -363,8 +363,8 @@ function isAboutToBeReplaced(world: World, { service, version }: ServiceSummary,
 }
 
 /**
- * Whether the task waits for its predecessor to stop. This stays true after the predecessor has ended, until the next
- * plan runs.
+ * Whether the task waits for its predecessor (the task that it replaces) to stop. This stays true after the predecessor
+ * has ended, until the coordinator next plans the tasks.
  */
 function waitsForPredecessor(world: World, task: Task): boolean {
   const predecessor = task.replaces === undefined ? undefined : world.state.task.get(task.replaces);

@@ -48,9 +48,9 @@ type Rule = {
 };
 
 /**
- * The first matching rule wins. A new attempt keeps the previous attempt's failure reason until its container runs. The
- * rules also match on the reason, so that the hint always fits the reason. A "stranded" task is down and cannot be
- * restarted, because Docker does not respond on its node.
+ * The first matching rule wins. A task that is being retried keeps the failure reason of its previous attempt until its
+ * container runs. So the rules check that reason as well as the state, and the hint always fits the reason. A
+ * "stranded" task is down and cannot be restarted, because Docker does not respond on its node.
  */
 const RULES: readonly Rule[] = [
   {
@@ -149,8 +149,8 @@ export function serviceProblem(
 }
 
 /**
- * Returns the problem of a task that waits for its predecessor to stop on a node where Docker does not respond.
- * `onlyPrepare` means that the new container is created but not started yet.
+ * Returns a problem if the task waits for its predecessor to stop, but Docker does not respond on the predecessor's
+ * node. `onlyPrepare` means that the new container is created but not started yet.
  */
 function replacementProblem({ state }: World, task: Task): ServiceView["problem"] {
   const isWaiting = task.waitsFor === "task" || task.onlyPrepare === true;

@@ -104,14 +104,14 @@ async function readAudit(
   validateStart(query);
   const limit = Math.min(query.limit ?? MAX_AUDIT_ENTRIES, MAX_AUDIT_ENTRIES);
   if (query.last === undefined) return await backend.audit(query.since ?? 0, limit);
-  // Audit sequence numbers have gaps, so the start of the last entries cannot be calculated. Reading all entries is
-  // safe, because the store limits their number.
+  // Audit sequence numbers have gaps, so we cannot calculate the number at which the newest `query.last` entries begin.
+  // Reading all entries is safe, because the store limits how many it keeps.
   return (await backend.audit(0, Number.MAX_SAFE_INTEGER)).slice(-query.last).slice(0, limit);
 }
 
 /**
- * Sends a backup even if the audit entry cannot be written, because users need backups especially when the disk is
- * full.
+ * Creates a backup and sends it. A failure to write the audit entry does not stop the download: the cause may be a full
+ * disk, and then users need a backup most.
  */
 async function sendBackup(deps: ApiDependencies, actor: Actor): Promise<Response> {
   const { bytes, manifest } = await deps.backend.backup();

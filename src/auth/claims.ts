@@ -17,7 +17,7 @@ export type ExpectedClaims = {
   readonly nowSeconds?: number;
   /** How long after `exp` the token is still accepted, to allow for rounding and network delay. Default: 0. */
   readonly leewaySeconds?: number;
-  /** The coordinator's epoch (one start of the coordinator) in which the token must have been issued. */
+  /** The token must have been issued in this epoch. An epoch identifies one run of the coordinator. */
   readonly epoch?: Epoch;
   readonly challenge?: string;
 };

@@ -47,7 +47,9 @@ function messageOf(error: unknown, args: readonly string[]): string {
   return `invalid arguments: ${reasonOf(error)}`;
 }
 
-/** Returns the missing arguments of a placeholder that names several, such as "SERVICE COMMAND". */
+/**
+ * Returns the names of the missing arguments. One placeholder can name several arguments, such as "SERVICE COMMAND".
+ */
 function missingArguments({ placeholder, limit: [, providedCount] = [0, 0] }: UnsatisfiedPositionalError): string {
   return placeholder.split(" ").slice(providedCount).join(" ") || placeholder;
 }

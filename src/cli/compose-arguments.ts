@@ -1,5 +1,5 @@
-// Adapts command lines that people type by habit from Docker Compose: moves its global flags behind the command, and
-// explains the flags that davit does not have. Pure.
+// Adapts command lines that are written in the style of Docker Compose. It moves Compose's global flags so that they
+// follow the command name, and gives hints for Compose flags that davit does not have. Pure.
 
 import { DavitError } from "../core/model/errors.ts";
 
@@ -20,7 +20,10 @@ const USE_PORT_FORWARD = "the container gets no connections; davit port-forward 
 const SET_IN_FILE = "set it in the Compose file, and run davit deploy";
 const USE_JSON = "use --json";
 
-/** For each command: Docker Compose's flags that it does not have, separated by spaces, and what to do instead. */
+/**
+ * For each davit command, the Docker Compose flags that it does not support. Each inner key lists flags separated by
+ * spaces, and its value says what to do instead.
+ */
 const UNSUPPORTED_FLAGS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   deploy: {
     "--always-recreate-deps": "use --force-recreate",

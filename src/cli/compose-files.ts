@@ -166,7 +166,10 @@ export async function findStackName(context: CliContext, flags: ComposeFlags): P
   });
 }
 
-/** Sends every command in a project's folder to that project's cluster, so that hints can be followed as printed. */
+/**
+ * Makes the cluster named in this folder's Compose file the default for every command. So the user can run the commands
+ * that davit suggests in its hints without adding --context.
+ */
 export async function preferFolderContext(context: CliContext): Promise<void> {
   try {
     // Most users have no contexts, and their commands need not load the Compose parser.
@@ -176,7 +179,7 @@ export async function preferFolderContext(context: CliContext): Promise<void> {
     const { contextName } = (await import("../compose/load.ts")).loadStackName(source.input);
     if (contextName !== undefined) context.cluster.preferContext(contextName);
   } catch (error) {
-    // A command that needs the damaged file reports it.
+    // Ignore an invalid contexts file or Compose file here. A command that needs the file reports the error itself.
     if (!(error instanceof DavitError)) throw error;
   }
 }

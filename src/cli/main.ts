@@ -87,8 +87,8 @@ function exitWithError(error: unknown, asJson: boolean): never {
 }
 
 /**
- * Returns a promise that resolves if standard error fails, because a failed stream never reports that it is flushed. On
- * a broken pipe, as in `davit ps 2>&1 | head`, the process exits silently.
+ * Returns a promise that resolves if writing to standard error fails. The caller then stops waiting for the flush,
+ * which a failed stream never completes. On a broken pipe, as in `davit ps 2>&1 | head`, the process exits silently.
  */
 function watchStderr(): Promise<void> {
   return new Promise((resolve) => {

@@ -39,7 +39,7 @@ const DOCKER_EQUIVALENTS: Readonly<Record<string, readonly string[]>> = {
 };
 /** Docker's aliases for `rm` and `ls`. */
 const ALIASES: Readonly<Record<string, string>> = { delete: "rm", list: "ls", remove: "rm" };
-/** Maximum number of groups with a matching command. With more matches, the name is too ambiguous to suggest. */
+/** A command name is suggested only if it occurs in at most this many command groups. Otherwise it is too ambiguous. */
 const MAX_GROUPS = 3;
 
 /** `args` is the whole command line. `input` is the first argument that is not a known command. */

@@ -34,7 +34,7 @@ export type WaitOptions = {
   readonly waitMonitor: boolean;
   /** Stops waiting for a service whose task keeps failing in the same way. */
   readonly failFast: boolean;
-  /** The command that a failure suggests. By default it rolls back only the failed service. */
+  /** The rollback command to suggest in the error message. The default command rolls back only the failed service. */
   readonly rollbackCommand?: string | undefined;
 };
 
@@ -73,8 +73,8 @@ export const DEFAULT_TIMEOUT_MS = parseDuration("5m");
 export type WaitFlags = { readonly detach: boolean; readonly timeout?: number; readonly waitMonitor: boolean };
 
 /**
- * Returns the service with its current version as the expected version. Waiting fails if it has another version at the
- * end.
+ * Marks the service's current version as the expected version. The wait fails if the service has a different version
+ * when the wait ends.
  */
 export function expectVersion({ id, name, version, mode }: ServiceView): AwaitedService {
   return { id, name, expected: { version, mode } };

@@ -1,5 +1,6 @@
 // Implements the client of the coordinator's API for the CLI and tests. JSON endpoints are called by route; streams
-// have their own methods. It imports only types from the contract, so that commands load no schemas.
+// have their own methods. This file imports only types from the API definition, so that CLI commands do not have to
+// load its schemas.
 
 import type { ResponseOf } from "../contract/api.ts";
 import type { JoinProgress, JoinResult, NodeView } from "../contract/nodes.ts";

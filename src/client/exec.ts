@@ -20,7 +20,9 @@ export type ExecQuery = {
 export type OneOffQuery = Omit<ExecQuery, "argv"> & {
   readonly argv?: readonly string[];
   readonly entrypoint?: readonly string[];
-  /** The ID of a run template, which is used instead of the deployed service. */
+  /**
+   * The ID of a run template: a service definition that is used for this container instead of the deployed definition.
+   */
   readonly template?: string;
 };
 

@@ -116,8 +116,8 @@ function checkPathSegments(path: string): void {
 }
 
 /**
- * Serialises the body and checks its size before sending. A server that stops reading in mid-request cannot return its
- * error.
+ * Serialises the body and checks its size before sending. The server would stop reading in the middle of an oversized
+ * request, and could then not return its error.
  */
 function payloadOf(call: ApiRequest): Buffer | undefined {
   if (call.body === undefined) return undefined;

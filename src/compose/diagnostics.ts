@@ -1,5 +1,6 @@
-// Prepares problems and warnings for display. It drops follow-up errors of failed interpolation, reports a problem in a
-// shared YAML anchor once, and names the unset variables behind a bad value. Pure.
+// Prepares problems and warnings for display. It drops errors that are only a consequence of a failed variable
+// interpolation. It reports a problem in a YAML anchor once, however often the anchor is used. If unset variables
+// caused a bad value, it names them. Pure.
 
 import type { VariableTrail } from "./tree/interpolate.ts";
 import { locationKey, type Problem, renderProblem, sortProblems } from "./tree/node.ts";
@@ -65,8 +66,8 @@ function withUnicodeSpace(problem: Problem, { unicodeSpaces: spaces }: VariableT
 }
 
 /**
- * Merges equal problems from several uses of one YAML anchor. The result has the path of a use, not the path of the x-
- * field that defines the anchor.
+ * Merges equal problems from several uses of one YAML anchor. The merged problem points to a key that uses the anchor,
+ * rather than to the `x-` extension field that defines it.
  */
 function mergeAnchorDuplicates(problems: readonly Problem[]): readonly Problem[] {
   const groups = Map.groupBy(problems, ({ at, message }) => `${locationKey(at)} ${message}`);

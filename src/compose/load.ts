@@ -40,15 +40,16 @@ export type LoadInput = {
   /** Overrides the stack name in the file. Without either, the directory name is used. */
   readonly name?: string;
   readonly profiles: readonly string[];
-  /** The services that a command names. As in Docker Compose, their profiles are active too. */
+  /** The services that are named on the command line. As in Docker Compose, naming a service activates its profiles. */
   readonly targets?: readonly string[];
   readonly read: ReadFile;
   /** Returns the SHA-256 hash in lower-case hex. */
   readonly hash: (bytes: Uint8Array) => string;
   readonly nextRunTime: NextRunTime;
   /**
-   * Checks whether a local folder already has a volume. The folder is relative to the project directory. If absent, no
-   * folder has a volume.
+   * Checks whether a local folder already has a volume in the cluster. (davit turns writable mounts of local folders
+   * into volumes.) The folder is relative to the project directory. Without this function, no folder is assumed to have
+   * a volume.
    */
   readonly hasVolume?: HasVolume;
   /**
@@ -114,8 +115,8 @@ export function loadStack(input: LoadInput): LoadResult {
 }
 
 /**
- * Reads only the stack's name, context and service keys, so that errors elsewhere in the files do not matter. They are valid if no
- * problems are returned.
+ * Reads only the stack's name, its `x-davit.context` and the names of its services, so that errors elsewhere in the
+ * files do not matter. These values are valid if `problems` is empty.
  */
 export function loadStackName(
   input: LoadInput,

@@ -36,7 +36,10 @@ export const volumeBackupSchema = z
         message: optional(text),
       }),
     ),
-    /** The kinds of operation whose last run failed. Absent if there are none. */
+    /**
+     * One entry for each kind of operation (backup, verify, restore) that failed the last time it ran. Absent if there
+     * are none.
+     */
     failures: optional(z.array(z.object({ kind: backupOperationSchema, at: timestamp, message: text }))),
   })
   .openapi("VolumeBackup");

@@ -9,8 +9,8 @@ export const PLACEMENT_STRATEGIES = ["spread", "binpack"] as const;
 export const HEALTH_TIMING_FIELDS = ["intervalMs", "timeoutMs", "retries", "startPeriodMs", "startIntervalMs"] as const;
 
 /**
- * The kinds of health checks, each with its fields and with `since`, the first PROTOCOL_VERSION whose agents support
- * it. A kind with a port is probed over the network. Each kind also needs a parser (compose/x-davit/health.ts), an
+ * The kinds of health checks and their fields. `since` is the first PROTOCOL_VERSION in which agents support the kind.
+ * A kind with a port is probed over the network. Each kind also needs a parser (compose/x-davit/health.ts), an
  * implementation (workers/agent/tasks/probes.ts) and a Kubernetes mapping (kubernetes/probes.ts).
  */
 export const PROBES = {
@@ -84,7 +84,7 @@ export type ErrorKind =
   | "abandoned_node"
   /** A node's disk has no space for the data of a volume. */
   | "no_space"
-  /** Like `no_space`, but the data would fit without the data that the node already has of this volume. */
+  /** Like `no_space`, but the new data would fit if the volume's existing data on that node were deleted. */
   | "no_space_for_both";
 
 /** Error codes are part of the public API: add new ones, but never rename one. */

@@ -9,8 +9,8 @@ export const controllerStatusSchema = z
     name: text,
     state: z.enum(["idle", "running", "stopped"]),
     /**
-     * The last run. Absent if the controller has not run yet. While a failed job waits for its retry, this field shows
-     * that failure.
+     * The last run. Absent if the controller has not run yet. If a piece of the controller's work has failed and is
+     * waiting for a retry, this field shows that failure.
      */
     lastRun: optional(z.object({ at: timestamp, ok: z.boolean(), error: optional(text) })),
     /**

@@ -32,11 +32,14 @@ type EndpointOptions<Params, Query, Body, Answer, Sends> = {
   /** The format of the response, if it is not JSON. */
   readonly sends?: Sends;
   /**
-   * The endpoint changes a record that has an index (its ETag), and honours If-Match. Other write endpoints reject the
-   * header.
+   * Set if the endpoint honours If-Match. The header is compared with the `index` (version counter) of the record that
+   * the endpoint changes. Write endpoints without this option reject the header.
    */
   readonly ifMatch?: true;
-  /** The response may be cached, because it depends only on the state or may be slightly stale. */
+  /**
+   * Set if the response may be cached: either it depends only on the cluster's state, or a slightly stale response is
+   * acceptable.
+   */
   readonly isCached?: true;
   /** Send the `index` field of the response as the ETag header. */
   readonly etag?: true;

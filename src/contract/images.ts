@@ -21,11 +21,11 @@ const imageSchema = z
     platform: text,
     /** The uncompressed size, including layers that are shared with other images. */
     sizeBytes: integer,
-    /** False once the name refers to another image or was removed. */
+    /** False once the name has been removed, or has been given to another image. */
     isCurrent: z.boolean(),
     /**
-     * False if the coordinator lacks layers, for example after a restore. Nodes then download the image from each
-     * other.
+     * False if the coordinator lacks some of the image's layers, for example after it was restored from a backup. Nodes
+     * then download the image from each other.
      */
     isComplete: z.boolean(),
     pushedAt: timestamp,

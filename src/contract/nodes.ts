@@ -54,8 +54,8 @@ const nodeSchema = z
      */
     refusal: optional(text),
     /**
-     * True if the node's routes (its network configuration) have been outdated for longer than a stopping task waits
-     * for nodes to update them.
+     * True if the node's routes (its network configuration) have been out of date for too long. Before a task stops, it
+     * waits a limited time for all nodes to update their routes. "Too long" means longer than that time.
      */
     routesStale: z.boolean(),
     unseenSince: optional(timestamp),
@@ -178,7 +178,7 @@ const joinRequestSchema = z
     acceptNewHostKey: z.boolean(),
     sudoPassword: optional(z.string().max(1_024)),
     /**
-     * Take over a host that was a node of another davit cluster that no longer exists. That cluster's leftovers are
+     * Take over a host whose previous davit cluster no longer exists. Everything that cluster left on the host is
      * removed, except its volumes.
      */
     takeOver: optional(z.boolean()),

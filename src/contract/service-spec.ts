@@ -1,6 +1,6 @@
 // Defines the specification (the desired state) of a stack and its services. Durations are in milliseconds, sizes in
-// bytes and CPUs in cores. Unknown fields are rejected by name, never ignored. core/commands validates the values;
-// after that, a specification is trusted.
+// bytes and CPUs in cores. An unknown field is never ignored: it causes an error that names the field. core/commands
+// validates the values; after that, a specification is trusted.
 
 import { z } from "@hono/zod-openapi";
 import { configFileSchema, containerSchema, secretInputSchema, healthSchema } from "./container.ts";
@@ -319,8 +319,8 @@ const volumeSpecSchema = z.strictObject({
   /** The volume was created outside davit. davit uses it but never removes it. */
   external: z.boolean(),
   /**
-   * Gives each replica its own volume. This volume then has no data and is only their template. If absent, all replicas
-   * use this volume.
+   * Gives each replica of a service its own volume. This volume then holds no data and is only the template for those
+   * volumes. If absent, all replicas share this volume.
    */
   perReplica: optional(z.literal(true)),
   /** Keep a volume replica: a recent copy of the data on another node. */
@@ -389,7 +389,10 @@ export const stackSpecSchema = z
     configs: optional(z.array(configFileSchema).max(MAX_ITEMS)),
     /** The values of the stack's own secrets. Secrets that are not listed here must already exist. */
     secrets: optional(z.array(secretInputSchema).max(MAX_ITEMS)),
-    /** Recorded in the versions that the deployment creates. It never causes a new version. */
+    /**
+     * The Git commit of the deployment. It is recorded in each service version that the deployment creates. A different
+     * commit alone never creates a new version.
+     */
     source: optional(versionSourceSchema),
   })
   .openapi("StackSpec");

@@ -33,7 +33,7 @@ const endpointsSchema = z
     ),
   })
   .openapi("Endpoints");
-/** The endpoints that nodes route to for a service, according to the committed state. */
+/** A service's endpoints: the tasks that its traffic is routed to, according to the coordinator's stored state. */
 export type EndpointsView = Infer<typeof endpointsSchema>;
 
 /** A node label that a placement constraint requires. */
@@ -66,7 +66,10 @@ const serviceExplainSchema = z
     summary: text,
     /** The reasons why tasks are waiting, most frequent first, each with the names of its tasks. */
     waiting: z.array(z.object({ reason: text, tasks: z.array(text) })),
-    /** The nodes that can run the task (`takes` is true) by rank, then the other nodes by name. */
+    /**
+     * The nodes that can run the task (`takes` is true) come first, sorted by rank. The other nodes follow, sorted by
+     * name.
+     */
     nodes: z.array(
       z.object({
         node: text,

@@ -47,7 +47,10 @@ const deploySchema = z
       }),
     ),
     warnings: z.array(text),
-    /** The stack's index, for If-Match. Absent if the stack does not exist. A dry run returns the current index. */
+    /**
+     * The stack's version counter, for use in If-Match. Absent if the stack does not exist. A dry run returns the
+     * current value.
+     */
     index: optional(integer),
     /** Set for a preview (a temporary stack): the time at which the stack and its own volumes are removed. */
     expiresAt: optional(timestamp),

@@ -46,8 +46,8 @@ export const taskSchema = z
     /** Set if the task's node is not responding: when it was last seen. `state` may then be stale. */
     unseenSince: optional(timestamp),
     /**
-     * Set if the task's node is not responding while failover is suspended. `state` may then be stale, and `healthy` is
-     * absent.
+     * Set if the task's node is not responding and davit has suspended failover (the replacement of tasks on
+     * unreachable nodes). `state` may then be stale, and `healthy` is absent.
      */
     nodeSilent: optional(z.literal(true)),
     address: optional(text),

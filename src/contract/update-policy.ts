@@ -40,7 +40,10 @@ const requiredFields = {
   failureAction: z.enum(["pause", "continue", "rollback"]),
   /** The fraction of tasks, from 0 to 1, that may fail before `failureAction` applies. */
   maxFailureRatio: z.number(),
-  /** How long after all tasks are updated a failure still triggers `failureAction`. This does not delay the rollout. */
+  /**
+   * The monitoring period, which starts when all tasks are updated. A failure within it still triggers `failureAction`.
+   * The period does not delay the rollout.
+   */
   monitorMs: z.number(),
 } as const;
 const optionalFields = {
@@ -52,8 +55,8 @@ const optionalFields = {
   /** If absent, tasks are updated in batches. A rollback policy never has a strategy. */
   strategy: optional(strategySchema),
   /**
-   * If a rollout makes no progress for this long, `failureAction` applies. With `continue`, the rollout is paused
-   * instead. If absent, the default deadline applies.
+   * If a rollout makes no progress for this long, `failureAction` applies. If that action is `continue`, the rollout is
+   * paused instead. Without this field, the default deadline applies.
    */
   progressDeadlineMs: optional(z.number()),
 } as const;

@@ -50,8 +50,8 @@ const volumeSchema = z
      */
     noCopyReason: optional(text),
     /**
-     * Set if this volume holds the previous data of another volume, which an import or a restore replaced. Gives that
-     * volume's name and the time.
+     * Set if this volume holds the data that another volume had before an import or a restore. Gives the other volume's
+     * name and the time at which its data was replaced.
      */
     replaced: optional(z.object({ volume: text, at: z.iso.datetime() })),
     /** The volume replica (a second copy of the data on another node), if `x-davit.copies` asks for one. */
@@ -125,7 +125,10 @@ const volumeDeletionSchema = z
     stack: optional(text),
     /** Set if the volume still exists and only its stale data is deleted. Absent if the volume was removed. */
     isKept: optional(z.literal(true)),
-    /** Set if `volume` is a Docker volume with the partial data of a move, a restore or a second copy that has ended. */
+    /**
+     * Set if `volume` names a Docker volume with incomplete data. Such data is left over after a move or a restore has
+     * ended, or after davit has stopped keeping a second copy there.
+     */
     isPartial: optional(z.literal(true)),
     askedAt: z.iso.datetime(),
     /** The nodes that still have data to delete. */

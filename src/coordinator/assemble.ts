@@ -21,13 +21,13 @@ import { KeyRotationController } from "./keys/key-rotation-controller.ts";
 import { createTrust, signersOf, type Trust } from "./keys/trust.ts";
 
 /**
- * The commit queue that holds the loaded state, and the epoch chain: the list of coordinator starts, each with its own
- * number (epoch).
+ * The coordinator's state after startup. `queue` holds the loaded state and commits changes to it. `chain` lists the
+ * runs of the coordinator so far. Each run is called an epoch and has a sequence number.
  */
 export type InitializedState = {
   readonly queue: CommitQueue;
   readonly chain: EpochChain;
-  /** The epoch of this coordinator start. It is the newest in the chain. */
+  /** The current run of the coordinator. It is the newest entry in `chain`. */
   readonly epoch: Epoch;
 };
 

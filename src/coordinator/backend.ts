@@ -55,7 +55,7 @@ export type BackendInput = {
   readonly backups: Pick<VolumeBackupController, "snapshots" | "sourceSnapshots">;
   /** Returns the reason why the host of a removed node has not been cleaned up yet. */
   readonly cleanupMessageOf: (id: NodeId) => string;
-  /** Returns the command that sets the new address of a lost node, if davit has found one. */
+  /** If davit has found a lost node at a new address, returns the command with which a user can set that address. */
   readonly addressAdviceFor: (node: Node) => string | undefined;
   readonly links: AccessLinks;
   readonly shell: (node: Node) => Promise<HostCommands>;
@@ -293,7 +293,7 @@ async function drainAndRemoveNode(
     report({ step: "hop", state: "done", message: text, elapsedMs: 0 });
 }
 
-/** Uninstalls davit from the node's host, unless a node that joined later has its address. */
+/** Uninstalls davit from the node's host. Does nothing if a newer node has joined at the same address. */
 async function cleanHost(
   input: BackendInput,
   node: Node,

@@ -1,7 +1,8 @@
 // Serialises all changes to the state. Each change is a mutation: a pure function of the committed state. Pending
-// mutations are written in one transaction (group commit), one transaction at a time, and memory is updated only after
-// the data is on disk. If the outcome of a write is unknown, the process exits, because memory and disk may differ. If
-// the wall clock has jumped, stored timestamps that measure durations are first shifted by the same amount.
+// mutations are written together in one transaction (group commit), and only one transaction runs at a time. Memory is
+// updated only after the data is on disk. If the outcome of a write is unknown, the process exits, because memory and
+// disk may differ. Some stored timestamps are used to measure elapsed time. If the wall clock has jumped, the next
+// transaction first shifts them by the size of the jump.
 
 import { DavitError, DiskFullError, reasonOf } from "../core/model/errors.ts";
 import type { AuditDraft, Change, DavitEvent, EventDraft } from "../core/model/records.ts";

@@ -199,8 +199,8 @@ export class Coordinator {
   }
 
   /**
-   * Returns the reason why a node is disconnected, or the errors about data that cannot be sent to it. Empty if there
-   * is no problem.
+   * For a disconnected node, returns why it is disconnected. For a connected node, returns error messages for any data
+   * that cannot be sent to it. Empty if there is no problem.
    */
   statusMessageOf(id: NodeId): string {
     if (!this.#sessions.isOpen(id)) return this.rejectionReasonOf(id) ?? this.#sessions.connectionErrorOf(id);
@@ -284,7 +284,10 @@ export class Coordinator {
       this.#scheduler.recheckClusterWide();
   }
 
-  /** Returns the newest routes revision that all nodes have applied, both with and without the lost nodes. */
+  /**
+   * Returns the newest revision of the routes that every node has applied. `byAllNodes` includes lost nodes;
+   * `byLiveNodes` leaves them out.
+   */
   #appliedRevisions(): AppliedRevisions {
     const world = this.worldOf(this.#input.queue.state);
     let [byLiveNodes, byAllNodes] = [Infinity, Infinity];

@@ -33,7 +33,7 @@ export type UpOptions = {
   readonly logLevel: (typeof LOG_LEVELS)[number];
   /** Allows starting with a database whose write-ahead log is missing. */
   readonly allowLostChanges: boolean;
-  /** A node, as user@host. Before the start, the state is restored from the newest state backup on it. */
+  /** A node, as user@host. The coordinator restores its state from this node's newest state backup before it starts. */
   readonly restoreFrom?: string;
   /** The options as typed, without the data directory. Backups include them. */
   readonly rawOptions: Readonly<Record<string, string>>;

@@ -42,7 +42,7 @@ export class Tab {
    */
   receive(message: PageMessage): void {
     const openCall = this.#calls.get(message.id);
-    // If the shell failed to open, its own call reports the error, so it is ignored here.
+    // Ignore errors here. If the shell failed to open, the call that tried to open it reports the error.
     const withShell = (use: (shell: ExecStream) => void): void =>
       void openCall?.shell?.then(use).catch(() => undefined);
     switch (message.kind) {

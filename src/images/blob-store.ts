@@ -1,6 +1,6 @@
-// Stores the layers and configurations of images as files named by digest. An upload is written to a partial file and
-// can resume after an interruption. It is renamed once its digest is verified and it is synced to disk. A file's
-// modification time records when a push last relied on it.
+// Stores the layers and configurations of images (blobs) as files named by digest. An upload is written to a partial
+// file and can resume after an interruption. The file gets its final name after its digest is verified and its data is
+// synced to disk. A file's modification time records when an image push last needed that blob.
 
 import { createHash } from "node:crypto";
 import { mkdir, open, readdir, rename, rm, stat, statfs, utimes } from "node:fs/promises";

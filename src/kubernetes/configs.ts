@@ -79,7 +79,7 @@ export function configMaps(context: StackContext): readonly Manifest[] {
     for (const mount of spec.template.container.mounts) {
       if (mount.kind === "folder") {
         for (const part of mount.parts) usedIds.add(part);
-        // Ignore notes here. They are added where the folder is mounted.
+        // Discard the notes (warnings for the user) here. The code that converts the folder's mount adds them.
         const { map, files: folderEntries } = folderFiles(context, mount, () => {});
         if (folderEntries.length > 0) maps.set(map, configMapOf(context, map, folderEntries));
       }

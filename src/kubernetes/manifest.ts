@@ -101,8 +101,8 @@ export function toSeconds(ms: number): number {
 }
 
 /**
- * Escapes dollar signs by doubling them. Kubernetes expands $(NAME) in commands, arguments, variable values and probe
- * commands.
+ * Doubles each dollar sign that is followed by `(` or `$`. This escapes it, because Kubernetes would otherwise expand
+ * $(NAME) in commands, arguments, variable values and probe commands.
  */
 export function escapeDollars(text: string): string {
   return text.replaceAll(/\$(?=[$(])/g, "$$$$");

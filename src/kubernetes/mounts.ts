@@ -34,13 +34,16 @@ const STANDARD_FILES = /^\/etc\/(localtime|timezone|hosts|hostname|resolv\.conf|
 export type PodMounts = {
   readonly volumes: readonly Value[];
   readonly volumeMounts: readonly Value[];
-  /** The volumes that the StatefulSet creates claims for: the full name, and the name in the pod. */
+  /**
+   * The volumes for which the StatefulSet creates claims. `volume` is the full name of the Docker volume, and `name` is
+   * its name in the pod.
+   */
   readonly templates: readonly { readonly volume: string; readonly name: string }[];
   /** True if the pod uses a claim, either standalone or from a template. */
   readonly hasClaims: boolean;
   /**
-   * True if the pod is the only writer of a pinned volume (one on a node's local disk), so it must stop before its
-   * replacement starts.
+   * True if the pod is the only writer of a pinned volume, which is a volume on a node's local disk. Such a pod must
+   * stop before its replacement starts.
    */
   readonly isPinned: boolean;
   /** For each shared volume, the services (including this one) whose pods must run on the same node. */
@@ -306,7 +309,8 @@ const PROPAGATIONS: Readonly<Record<string, string>> = {
 };
 
 /**
- * Guesses the hostPath type. A missing source would be created as a directory, which is wrong for sockets and files.
+ * Guesses the hostPath type from the source path. "DirectoryOrCreate" creates a missing source as a directory, so that
+ * type would be wrong for sockets and files.
  */
 function hostPathType({ source, createSource }: BindMount): string | undefined {
   if (source.endsWith(".sock")) return "Socket";

@@ -52,7 +52,8 @@ export function expandVariable(text: string, serviceName: string): ExpandedVaria
   const withServiceName = text.replaceAll(PLACEHOLDER, (placeholder, name: string) =>
     name === "Service.Name" ? serviceName : placeholder,
   );
-  // Each placeholder becomes "$(NAME)". Add its "(" before escaping, so that a "$" just before it is escaped too.
+  // Each placeholder becomes "$(NAME)" in two steps. First it gets a leading "(", so that `escapeDollars` also escapes
+  // a literal "$" directly before it. After escaping, the "(" and the placeholder are replaced with "$(NAME)".
   const value = escapeDollars(
     withServiceName.replaceAll(PLACEHOLDER, (placeholder, name: string) =>
       POD_FIELDS.has(name) ? `(${placeholder}` : placeholder,

@@ -67,8 +67,8 @@ export function placementOf(context: ServiceContext, colocationGroups: readonly 
 }
 
 /**
- * Returns the service's affinities, including `x-davit.with`, which pairs its replicas with those of another service.
- * Kubernetes cannot pair replicas, so that setting becomes a required affinity.
+ * Returns the service's affinities to other services. The setting `x-davit.with` pairs each replica with a replica of
+ * another service. Kubernetes cannot pair replicas, so that setting becomes a required affinity.
  */
 function affinitiesOf({ spec, note }: ServiceContext): readonly Affinity[] {
   const { affinity = [], with: colocatedService } = spec.template.placement;

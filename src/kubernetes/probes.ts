@@ -27,7 +27,8 @@ export function probesOf({ spec, note }: ServiceContext): Fields {
     failureThreshold,
   };
   const startIntervalSeconds = atLeastOne(toSeconds(startIntervalMs));
-  // Failures during the start period do not count, and the normal number of retries follows it.
+  // In Compose, failed checks do not count during the start period. So the startup probe allows for the start period
+  // plus the normal number of retries.
   const startupLimitMs = startPeriodMs + Math.max(1, retries) * intervalMs;
   const startup = {
     ...handler,

@@ -79,6 +79,6 @@ function ianaTimeZone(timezone: string): string | undefined {
   const name = new Intl.DateTimeFormat("en-US", { timeZone: timezone }).resolvedOptions().timeZone;
   const offset = /^([+-])(\d\d):(\d\d)$/.exec(name);
   if (offset === null) return name;
-  // The database has only whole hours, and its signs are reversed.
+  // The IANA database has names only for whole-hour offsets, and reverses their sign: +02:00 is Etc/GMT-2.
   return offset[3] === "00" ? `Etc/GMT${offset[1] === "+" ? "-" : "+"}${Number(offset[2])}` : undefined;
 }

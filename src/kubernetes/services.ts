@@ -21,8 +21,8 @@ export type Exposure = {
 };
 
 /**
- * Collects the ports of a service. `routes` holds the Ingress routes to this service. A port that a route covers is not
- * published again.
+ * Collects the container ports and published ports of a service. `routes` holds the Ingress routes to this service. If
+ * a route leads to a port, that port is left out of the published ports.
  */
 export function exposureOf(context: ServiceContext, routes: readonly IngressRoute[]): Exposure {
   const { spec, options, note } = context;
@@ -53,7 +53,10 @@ export function exposureOf(context: ServiceContext, routes: readonly IngressRout
   return { containerPorts, publishedPorts: distinctPorts(context, publishedPorts) };
 }
 
-/** Removes duplicate ports. NodePort Services are keyed by target port, all others by published port. */
+/**
+ * Removes duplicate ports. For a NodePort Service, two ports are duplicates if they have the same target port and
+ * protocol. For other Services, the published port and protocol are compared.
+ */
 function distinctPorts(
   { options, note }: ServiceContext,
   publishedPorts: readonly PublishedPort[],

@@ -123,8 +123,9 @@ function planOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[],
 }
 
 /**
- * A pinned volume with one pod becomes a StatefulSet's claim template. Several pods must either run on one node or use
- * a ReadWriteMany claim.
+ * Plans the claim for a volume. If a single pod uses a pinned volume (one on a node's local disk), the claim becomes a
+ * StatefulSet's claim template. If several pods share a volume, they must either run on one node or use a ReadWriteMany
+ * claim.
  */
 function claimPlan(volume: VolumeSpec, name: string, users: readonly ServiceSpec[], note: AddNote): VolumePlan {
   if (volume.perReplica === true) {

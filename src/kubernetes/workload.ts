@@ -74,8 +74,8 @@ function batchSizeOf({ parallelism, parallelismPercent }: ServiceSpec["update"])
 }
 
 /**
- * Uses Recreate if all pods stop first. Unlike a rolling update with maxUnavailable, it waits until the old pods have
- * terminated.
+ * Returns the update strategy of a Deployment. It is Recreate if all old pods must stop before any new pod starts.
+ * Recreate waits until the old pods have terminated, but a rolling update with maxUnavailable does not.
  */
 function strategyOf({ update, template }: ServiceSpec, replicas: number): Fields {
   const batchSize = batchSizeOf(update);

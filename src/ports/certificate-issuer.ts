@@ -22,8 +22,8 @@ export type IssueRequest = {
     readonly keyPem: string;
     readonly url?: AcmeAccount["url"];
     /**
-     * Stores a new account before it is used, because later steps may fail and servers limit the number of new
-     * accounts.
+     * Stores the URL of a new ACME account. It is called before the account is used, so that a later failure does not
+     * lose the account. Servers limit the number of new accounts.
      */
     readonly saveAccountUrl: (url: string) => Promise<void>;
   };

@@ -96,7 +96,7 @@ export type RegistrySettings = {
 export type EngineImage = {
   readonly id: string;
   readonly digest?: string;
-  /** The names under which registries have the image, as "repository@digest". Set only by `inspectImage`. */
+  /** The image's references in registries, each as "repository@digest". Set only by `inspectImage`. */
   readonly repoDigests?: readonly string[];
   /** The paths of the image's VOLUME instructions. Set only by `inspectImage`. */
   readonly volumes?: readonly string[];

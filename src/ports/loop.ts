@@ -1,6 +1,6 @@
-// Runs a function in the background when it is woken, and again after the delay that the last run returned. Runs never
-// overlap. Several wake-ups before a run cause only that run, and wake-ups during a run cause one more run. A failed
-// run is retried.
+// Runs a function in the background after each call to `wake`. The function can return a delay, and then runs again
+// after that delay. Runs never overlap. Several calls to `wake` before a run starts cause only one run. Calls during a
+// run cause one more run. A failed run is retried.
 
 import type { Clock, Timer } from "./clock.ts";
 

@@ -30,13 +30,13 @@ export type NetworkView = {
    * endpoint. Absent if there are no such services.
    */
   readonly activations?: ReadonlyMap<ServiceId, Activation>;
-  /** The node's own tasks, including those that are to stop. */
+  /** The tasks on this node, including those that have been told to stop. */
   readonly tasks: readonly TaskAssignment[];
 };
 
 /**
- * The agent's listener for a service that is scaled to zero. `ports` maps each container port to the port at `address`
- * on which the agent accepts its connections.
+ * The agent's listener for a service that is scaled to zero. The agent listens at `address`. `ports` maps each
+ * container port to the port on which the agent listens in the container's place.
  */
 export type Activation = { readonly address: string; readonly ports: ReadonlyMap<number, number> };
 
@@ -68,8 +68,8 @@ export interface ConnectionCounter {
   /** Returns the number of established connections to this address from other addresses. */
   countOpenTo(address: string): Promise<number>;
   /**
-   * Deletes the remaining connections to this address after its container is removed, so that a client's next packet
-   * reaches another endpoint.
+   * Deletes the kernel's remaining connection entries for this address. It is called after the container with that
+   * address is removed, so that a client's next packet reaches another endpoint.
    */
   deleteConnections(address: string): Promise<void>;
 }

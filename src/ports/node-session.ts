@@ -18,8 +18,8 @@ export interface ControlStream {
 /** Opens connections to agents. */
 export interface AgentDialer<Target> {
   /**
-   * Opens a node's control stream, through the connection of the node `via` if given. Rejects with `ssh_failed` and a
-   * readable message.
+   * Opens the control stream to the node `target`. If `via` is given, the stream goes through the connection to that
+   * other node. Rejects with `ssh_failed` and a readable message.
    */
   control(target: Target, via?: Target): Promise<ControlStream>;
 }

@@ -4,8 +4,8 @@
 import type { PeerFrame } from "../core/protocol/peer-frames.ts";
 
 /**
- * A stream between two agents, which delivers frames in order until it closes. Incoming frames are only checked to be
- * objects with a `type`.
+ * A stream between two agents. It delivers frames in order until it closes. It checks only that each incoming frame is
+ * an object with a `type`.
  */
 export interface PeerStream {
   send(frame: PeerFrame): void;

@@ -39,8 +39,8 @@ export interface Store {
   /** Loads the whole state. Called once, at start-up. */
   load(): Promise<LoadedState>;
   /**
-   * Appends an epoch to the stored chain. Rejects with `forked_history` if another coordinator has started in the
-   * meantime.
+   * Records a new epoch (one run of the coordinator) at the end of the stored list of epochs. Rejects with
+   * `forked_history` if another coordinator has started in the meantime.
    */
   beginEpoch(next: Epoch): Promise<void>;
   /**
@@ -56,8 +56,8 @@ export interface Store {
   ): Promise<{ readonly events: readonly DavitEvent[]; readonly oldestSeq: number; readonly newestSeq: number }>;
   audit(sinceSeq: number, limit: number): Promise<readonly AuditEntry[]>;
   /**
-   * Merges refused requests into the matching audit entries. They have their own quota in the audit trail, and do not
-   * change the revision.
+   * Records refused requests in the audit trail, and merges each into a matching entry if there is one. The entries for
+   * refused requests have their own quota. Recording them does not change the store's revision.
    */
   recordRefusals(epoch: number, refusals: readonly Refusal[]): Promise<void>;
   close(): Promise<void>;

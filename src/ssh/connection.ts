@@ -49,7 +49,7 @@ export type Connection = {
   readonly hostKey: string;
   /** The connections to the jump hosts, in order. */
   readonly jump: readonly Connection[];
-  /** The connection to another node that carries this connection as a tunnel, if any. */
+  /** Set if this connection is tunnelled through another node. It is the connection to that other node. */
   readonly through?: Connection;
   /** Resolves with the reason when the connection has closed. */
   readonly closed: Promise<string>;

@@ -23,7 +23,10 @@ const DIAL_NAMES: Readonly<Record<string, string>> = {
  */
 const MAX_DIAL_SESSIONS = 8;
 const sessionLimits = new WeakMap<Connection, Semaphore>();
-/** Connections on which forwarding has worked. There, a failure is caused by the socket, so the fallback is skipped. */
+/**
+ * Connections on which socket forwarding has worked before. If it fails on one of them, the socket must be unreachable,
+ * so the fallback is skipped.
+ */
 const forwardingConnections = new WeakSet<Connection>();
 
 /** Opens the stream. Rejects with `ssh_failed`, or with `too_many` if all sessions for the fallback are in use. */

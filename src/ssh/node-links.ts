@@ -242,7 +242,10 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
 
 const JUMP_HOST_ERROR_PREFIX = "cannot connect to the jump host ";
 
-/** Says so if the host that failed is a jump host, because users would take its address for the node's. */
+/**
+ * Adds the words "the jump host" to the error message if the connection to a jump host failed. Otherwise users would
+ * mistake the address in the message for the node's address.
+ */
 function withJumpHostNamed(error: unknown, jump: readonly SshTarget[]): unknown {
   if (!(error instanceof DavitError)) return error;
   const { code, kind, hint, message } = error;
@@ -259,7 +262,7 @@ function withRemedy(error: unknown, name: string): unknown {
   if (!(error instanceof DavitError)) return error;
   const { code, kind, message } = error;
   const reinstall = `If the host was installed again, run davit node rm --force ${name}, then add it`;
-  // The node may be healthy, so its removal is no remedy for a fault of its jump host.
+  // If a jump host failed, the node itself may be healthy, so do not advise removing the node.
   const isJumpHost = message.startsWith(JUMP_HOST_ERROR_PREFIX);
   if (kind === "ssh_keys_refused" && !isJumpHost)
     return new DavitError(code, `${message}. ${reinstall}`, { kind, cause: error });

@@ -29,8 +29,8 @@ export type OpenedStore = {
    */
   readonly snapshot: () => Promise<DatabaseSnapshot>;
   /**
-   * Adds epochs (coordinator starts) that nodes have accepted but that are missing from this database. Returns the
-   * newest epoch number.
+   * Adds the epochs that nodes have accepted but that this database lacks. An epoch identifies one run of the
+   * coordinator. Returns the number of the newest epoch.
    */
   readonly adoptEpochs: (epochs: EpochChain) => Promise<number>;
   readonly pragmas: { readonly synchronous: number; readonly journalMode: string };

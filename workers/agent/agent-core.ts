@@ -172,7 +172,8 @@ export class AgentCore implements SessionShared {
       clock,
       checkTasks: () => {
         this.#reconciler.checkWithoutEngine(liveContainers());
-        // An agent that has lost its state files must not report to its peers that none of its tasks is ready.
+        // Publish readiness only if there are records of task runs. An agent that has lost its state files has none,
+        // and would wrongly tell the other agents that none of its tasks is ready.
         if (this.runs.all.size > 0) this.#publishReadiness();
       },
       onChange: () => this.#reportNodeFacts(),
@@ -277,8 +278,8 @@ export class AgentCore implements SessionShared {
   }
 
   /**
-   * Asks the coordinator which images its saved service versions use, so that they are not deleted. Resolves with
-   * undefined if the coordinator is disconnected or too old to support the request.
+   * Asks the coordinator for the images that this node must not delete, because saved versions of services use them.
+   * Resolves with undefined if the coordinator is disconnected or too old to support the request.
    */
   fetchKeptImages(): Promise<readonly string[] | undefined> {
     return new Promise((resolve) => {

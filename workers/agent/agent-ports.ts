@@ -36,8 +36,8 @@ export type AgentPorts = {
   readonly portOwners: PortOwners;
   readonly containerNetwork: ContainerNetwork;
   /**
-   * Loads an image that the cluster distributes itself into Docker. If this function is absent, Docker pulls such
-   * images from a registry.
+   * Fetches an image from the cluster's own image store and loads it into Docker. If this function is absent, Docker
+   * pulls such images from a registry.
    */
   readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
   /**

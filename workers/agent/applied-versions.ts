@@ -37,8 +37,9 @@ export class AppliedVersions {
   }
 
   /**
-   * Call this after each planning pass. `unsettled` holds the tasks that do not match their assignment yet and have not
-   * reported why. A changed section counts as applied once its task is not among them.
+   * Call this each time the agent has planned the next steps for its tasks. `unsettled` holds the tasks that do not
+   * match their assignment yet and have not reported why. Each task has its own section in the assignments. A changed
+   * section counts as applied once its task is not in `unsettled`.
    */
   onPlanned(unsettled: ReadonlySet<TaskId>): void {
     const { assignments, runs, onTaskRemoved } = this.#input;

@@ -79,7 +79,10 @@ const WATCHDOG_INTERVAL_MS = 10_000;
  * controllers run again.
  */
 const MESH_RECHECK_INTERVAL_MS = 25_000;
-/** While tasks move away during a host shutdown, each notification extends systemd's stop timeout by this much. */
+/**
+ * During a host shutdown, the agent waits for its tasks to move to other nodes. Meanwhile, each watchdog notification
+ * extends systemd's stop timeout by this much.
+ */
 const STOP_TIMEOUT_EXTENSION_MS = 3 * WATCHDOG_INTERVAL_MS;
 const UNIT_DIRECTORY = "/etc/systemd/system";
 

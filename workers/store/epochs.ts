@@ -1,6 +1,7 @@
-// Stores the epochs (coordinator starts) of a database. A node accepts a coordinator only if its history contains the
-// node's newest epoch. A database restored from a backup may lack epochs, which it then adopts from the nodes. Two
-// epochs can have the same number if two coordinators ran.
+// Stores a database's epochs. An epoch (a number and a nonce) identifies one run of the coordinator process. A node
+// accepts a coordinator only if the coordinator's database contains the newest epoch that the node has seen. A database
+// restored from a backup may lack epochs, which it then adopts from the nodes. Two epochs can have the same number if
+// two coordinators ran.
 
 import type { Database } from "bun:sqlite";
 import type { Epoch, EpochChain } from "../../src/core/model/lease.ts";

@@ -27,8 +27,8 @@ export function savePreMigrationDatabase(database: Database, path: string, versi
 }
 
 /**
- * Adds a new epoch (a start of the coordinator) to every pre-migration database, so that it stays usable. Nodes reject
- * a coordinator if its history lacks an epoch that they have accepted.
+ * Adds a new epoch to every pre-migration database, so that those databases stay usable. An epoch identifies one run of
+ * the coordinator process. A node rejects a coordinator whose database lacks an epoch that the node has accepted.
  */
 export function addEpochToPreMigrationDatabases(path: string, { epoch, nonce }: Epoch, atMs: number): void {
   const prefix = `${basename(path)}.schema-`;

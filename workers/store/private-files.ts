@@ -31,7 +31,8 @@ export function restrictPermissions(databasePath: string): void {
     try {
       chmodSync(path, 0o600);
     } catch (error) {
-      // On a read-only file system or as another user, opening the database gives a clearer error.
+      // Ignore the error if the file system is read-only or another user owns the file. Opening the database then gives
+      // a clearer error.
       if (!["EPERM", "EROFS"].includes((error as NodeJS.ErrnoException).code ?? "")) throw error;
     }
   }

@@ -100,8 +100,8 @@ export class StoreDatabase {
       this.#statement("INSERT INTO epoch (epoch, nonce, at_ms) VALUES (?, ?, ?)").run(next.epoch, next.nonce, atMs);
       markInUse(this.#database, next.epoch);
     })();
-    // Checkpoint, so that the in-use mark reaches the main file. The mark later reveals if that file was copied without
-    // its write-ahead log.
+    // The database is now marked as in use. A checkpoint writes that mark to the main database file. If someone copies
+    // the file without its write-ahead log, the mark reveals that the copy is incomplete.
     this.#database.exec("PRAGMA wal_checkpoint(PASSIVE)");
     addEpochToPreMigrationDatabases(this.#path, next, atMs);
   }

@@ -1,7 +1,7 @@
 // Detects a database that was copied without its write-ahead log. While a coordinator runs, the newest changes are in
-// davit.db-wal, so davit.db alone is outdated or empty. The file is therefore marked: SQLite's user_version holds the
-// current epoch (the number of the coordinator's start), and 0 after a clean shutdown. An older davit adds epochs
-// without updating the mark, so a mark is ignored unless it equals the newest epoch.
+// davit.db-wal, so davit.db alone is outdated or empty. The file is therefore marked as in use: SQLite's user_version
+// holds the epoch, the sequence number of the current coordinator run. A clean shutdown resets it to 0. An older davit
+// adds epochs without updating the mark, so a mark is ignored unless it equals the newest epoch.
 
 import { constants, type Database } from "bun:sqlite";
 import { existsSync, statSync } from "node:fs";

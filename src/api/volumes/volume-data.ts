@@ -65,7 +65,10 @@ export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
   };
 }
 
-/** Returns the move once its nodes have been checked. Unless a node is named, one without space is passed over. */
+/**
+ * Checks on the nodes that the move can succeed, then returns the move command. If the user named no target node and
+ * the chosen node lacks disk space, another node is tried.
+ */
 async function prepareMoveCommand(
   backend: Backend,
   { node, deletePrevious = false }: { readonly node?: string; readonly deletePrevious?: boolean },
@@ -97,7 +100,10 @@ async function prepareMoveCommand(
   }
 }
 
-/** False if the data that takes the space is the second copy, which a move never deletes. */
+/**
+ * Whether the target node lacks space because it holds an outdated copy of one of the volumes. The volume's standby
+ * copy (its replica) does not count, because a move never deletes it.
+ */
 function isBlockedByOldCopy(error: unknown, state: State, { volumeIds, to }: VolumeTransfer): error is DavitError {
   const volumes = volumeIds.flatMap((id) => state.volume.get(id) ?? []);
   const hasOldCopy = volumes.some((volume) => staleDataNodesOf(state, volume).includes(to));

@@ -60,8 +60,10 @@ export function recoveryHandlers(deps: ApiDependencies) {
 }
 
 /**
- * Asks the nodes, because the last inventory may be older than a `docker volume prune`. Returns true if the primary node
- * answers but no longer has the volume. Throws `conflict` if the replica is needed and its node no longer has it.
+ * Checks that the volume still exists on its primary node and on the node with its replica (standby copy). It asks the
+ * nodes directly, because someone may have run `docker volume prune` since they last reported their volumes. Returns
+ * true if the primary node answers but no longer has the volume. Throws `conflict` if the replica is needed and its
+ * node no longer has it.
  */
 async function checkCopies({ backend }: ApiDependencies, { id, name }: Volume): Promise<boolean> {
   const { state, presence } = backend.world();

@@ -163,7 +163,10 @@ export function volumeDeletionViews(world: World): readonly VolumeDeletionView[]
   return [...deletions, ...leftoverViews(world)].sort((a, b) => (a.volume < b.volume ? -1 : 1));
 }
 
-/** Lists the staging volumes of ended operations, unless they are being deleted right now. */
+/**
+ * Lists the staging volumes (temporary volumes for incoming data) that remain after an operation has ended. One is
+ * listed only if its node is down or its deletion failed; the others are being deleted right now.
+ */
 function leftoverViews({ state, presence }: World): readonly VolumeDeletionView[] {
   return (clusterOf(state).stagingLeftovers ?? []).flatMap(({ nodeId, name, sinceMs, failure }) => {
     const isDown = presence.get(nodeId) !== "ready";

@@ -21,7 +21,10 @@ export type ClusterInput = {
   readonly env: Environment;
   /** The value of `x-davit.context` in the command's Compose file. */
   readonly fileContext: string | undefined;
-  /** The context of this folder's Compose file, for a command that does not read it. It outranks only `context use`. */
+  /**
+   * The context named in the current folder's Compose file. It is set for commands that do not otherwise read that
+   * file. It overrides `davit context use`, but not --host, --context, DAVIT_HOST or DAVIT_CONTEXT.
+   */
   readonly folderContext?: string | undefined;
   /**
    * Reads the saved contexts. Called only if a context is needed, so that --host works even if the contexts file is

@@ -73,8 +73,8 @@ const FLAG_BY_KEY: Readonly<Record<string, string>> = {
 };
 
 /**
- * Returns the name of a function's stack. Each function has its own stack; the prefix keeps it from replacing a Compose
- * project of the same name.
+ * Returns the name of a function's stack. Each function has its own stack. The prefix prevents that stack from
+ * replacing a Compose project that has the same name as the function.
  */
 export function functionStackName(name: string): string {
   return `fn-${name}`;

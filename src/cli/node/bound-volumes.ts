@@ -8,8 +8,9 @@ import { type CliContext, printInfo } from "../context.ts";
 type BoundVolume = { readonly volume: VolumeView; readonly services: readonly string[] };
 
 /**
- * Returns the volumes in use whose data is only on this node, each with the services that use it there. This includes
- * stopped services, idle ones that are scaled to zero (`asleep`) and scheduled jobs, although they have no task now.
+ * Returns the volumes that are in use and have their data only on this node. Each comes with the services that use it
+ * there. Some services count although they have no task now: stopped services, idle services that are scaled to zero
+ * (`asleep`), and scheduled jobs.
  */
 export async function findBoundVolumes(context: CliContext, { id, name }: NodeView): Promise<readonly BoundVolume[]> {
   const client = await context.client();

@@ -322,7 +322,8 @@ const nodeConfirmDead = buildCommand<Record<never, never>, [string], CliContext>
       printResult(this, `${node.name} is marked as dead; davit node activate ${node.name} undoes it`);
     } catch (error) {
       if (!(error instanceof DavitError) || error.code !== "not_found") throw error;
-      // A restored coordinator knows only the name of a host that joined after the backup.
+      // The host may have no node record. This happens if the coordinator was restored from a backup and the host
+      // joined after that backup was made. The coordinator then knows only the host's name.
       await client("POST /v1/unknown-hosts/{ref}/confirm-dead", { ref }).catch(() => Promise.reject(error));
       printResult(this, `${ref} is marked as dead; volumes no longer wait for it`);
     }

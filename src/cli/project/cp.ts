@@ -157,7 +157,10 @@ async function writeArchive(stream: ExecStream, archive: AsyncIterable<Uint8Arra
   }
 }
 
-/** Docker rejects a download of `PATH/.` unless the path is a directory, so the first output is the answer. */
+/**
+ * Whether the path is a directory in the container. Docker rejects a download of `PATH/.` unless the path is a
+ * directory. So this starts such a download, and returns true as soon as any data arrives.
+ */
 async function isContainerDirectory(open: OpenArchive, path: string): Promise<boolean> {
   const stream = await open("download", `${path.replace(/\/+$/, "")}/.`);
   try {

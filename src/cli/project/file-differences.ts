@@ -10,8 +10,9 @@ import type { CliContext } from "../context.ts";
 import { type ProjectFlags, toComposeFlags } from "./project.ts";
 
 /**
- * Returns the names of the volumes that the Compose file does not have. They may hold the data of another project with
- * the same name. Without a file it returns none. Throws `invalid_input` if the file has errors.
+ * Returns the names of the given volumes that the Compose file does not declare. Such volumes may belong to another
+ * project that uses the same stack name. Returns an empty list if there is no Compose file. Throws `invalid_input` if
+ * the file has errors.
  */
 export async function findUndeclaredVolumes(
   context: CliContext,

@@ -1,5 +1,6 @@
-// Decides what `davit run` starts. As in Docker Compose, it is the service as the Compose file has it now, so that a
-// migration can run before its deployment. Without a file, or with --deployed, it is the deployed service.
+// Decides which service definition `davit run` uses. As in Docker Compose, it uses the current definition in the
+// Compose file. So a database migration can run before the new version is deployed. Without a Compose file, or with
+// --deployed, it uses the deployed definition.
 
 import { DavitError } from "../../core/model/errors.ts";
 import { shortReference } from "../../core/model/image.ts";

@@ -14,7 +14,8 @@ export async function toFullName(context: CliContext, ref: string): Promise<stri
   const stack =
     (await findStack(ref)) ?? (ref.includes(".") ? await findStack(ref.replace(/\.[^.]*$/, "")) : undefined);
   if (stack === undefined) return ref;
-  // The command's own request reports a coordinator that cannot be reached, with the right exit code.
+  // Ignore errors here. If the coordinator is unreachable, the command's own request fails next and sets the right exit
+  // code.
   const services = await context
     .client()
     .then((client) => client("GET /v1/services"))

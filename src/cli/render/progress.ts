@@ -18,7 +18,10 @@ export class ProgressPrinter {
   readonly #printedStates = new Set<string>();
   /** The failures that were printed, as "task ID/reason". */
   readonly #printedFailures = new Set<string>();
-  /** The services and versions whose last output was printed. Replicas usually fail with the same output. */
+  /**
+   * The service versions for which the last output of a failed task was already printed. It is printed once per
+   * version, because replicas usually fail with the same output.
+   */
   readonly #printedOutputs = new Set<string>();
   #isFirstUpdate = true;
 
@@ -47,7 +50,10 @@ export class ProgressPrinter {
     this.#isFirstUpdate = false;
   }
 
-  /** While a service changes, its tasks' lines show which are healthy, so a new count alone prints nothing. */
+  /**
+   * Prints the service's summary line. Until the service is done, the line is not printed again if only the number of
+   * healthy tasks has changed. The task lines already show that.
+   */
   #printService(service: ProgressView): void {
     const news = service.done ? "done" : `${service.state}/${withoutRepetitions(service)}`;
     const key = `${service.serviceId}/${news}`;
@@ -64,7 +70,8 @@ export class ProgressPrinter {
       return;
     if (hasAttemptFailed(task)) this.#printedFailures.add(failure);
     const status = formatTaskStatus(task, plain);
-    // A task that was healthy before the command began is no news, nor is one that is about to get a node.
+    // Print nothing for a task that was already healthy when the command began, or that is about to be assigned to a
+    // node.
     const isNoNews = task.reason === "" && (task.node === undefined || (this.#isFirstUpdate && task.healthy === true));
     const hasChanged = this.#lastLineByKey.get(task.id) !== status;
     this.#lastLineByKey.set(task.id, task.node === undefined && isNoNews ? "" : status);
@@ -125,7 +132,10 @@ function labelOf({ name, specVersion, createdAt }: TaskView, { tasks }: Progress
   return isOld ? `${name} (old)` : name;
 }
 
-/** The steps of a start are one state for the user. A task that should end is stopping, however healthy it is. */
+/**
+ * Returns the task's state for display. All startup states are shown as "starting". A running task that should stop is
+ * shown as "stopping", even if it is healthy.
+ */
 function formatPhase(task: TaskView): string {
   const state = formatTaskState(task);
   if (task.desired !== "running" && state.startsWith("running")) return "stopping";

@@ -10,7 +10,10 @@ import { formatAge, shortId, shortImage } from "./units.ts";
 /** Maximum width of the REASON column. `--json` shows longer reasons in full. */
 const MAX_REASON_COLUMNS = 100;
 
-/** The ports that every node publishes for a service are shown with each of its tasks. */
+/**
+ * Prints the table of tasks. A task that should run is listed with its own host ports and with its service's published
+ * ports, which are open on every node.
+ */
 export async function printTasks(context: CliContext, tasks: readonly TaskView[]): Promise<void> {
   if (tasks.length === 0) return printResult(context, "there are no tasks");
   const client = await context.client();

@@ -115,7 +115,10 @@ function runsStoredImage(services: readonly { readonly image: string }[], { imag
   return services.some((service) => isReferenceOf(service.image, normalizeImageName(image)));
 }
 
-/** A rollback does not move an image's name, so the name may still mean the image that was rolled back. */
+/**
+ * Whether deploying without --build would undo a rollback of the service. A rollback does not change which stored image
+ * a name refers to. So the name may still refer to the image that the service was rolled back from.
+ */
 function undoesRollback(
   services: readonly ServiceView[],
   storedImages: readonly ImageView[],

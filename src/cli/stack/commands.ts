@@ -114,7 +114,9 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
         { ...flags, dryRun, detach: flags.detach && !flags.wait },
       );
     };
-    // A preview with the name of a real stack must be refused before its build takes that stack's image names.
+    // --expires creates a preview (a temporary stack). The coordinator refuses a preview that has the name of a
+    // permanent stack. Do a silent dry run first to get that error early. Otherwise the build would reassign that
+    // stack's image names to the new images.
     if (flags.build && flags.expires !== undefined && !flags.dryRun) await buildAndDeploy(withoutOutput(this), true);
     await buildAndDeploy(this, flags.dryRun);
   },
@@ -182,7 +184,9 @@ export async function deployStack(
   for (const line of servicesAfter.flatMap((service) => describePorts(service, plan))) printInfo(context, line);
 }
 
-/** Replaces the tasks that the plan keeps. Jobs are not run. */
+/**
+ * Restarts the existing services whose tasks the deployment does not replace, for --force-recreate. Jobs are skipped.
+ */
 async function restartUnchanged(
   context: CliContext,
   { steps }: DeployView,
@@ -200,7 +204,10 @@ async function restartUnchanged(
   return restarted;
 }
 
-/** If the deployment changed several services, a failure names the rollback of all of them. */
+/**
+ * Waits for the deployed services. If the deployment updated several services and then fails, the error suggests `davit
+ * stack rollback`, which rolls back all of them.
+ */
 function waitForDeployment(
   context: CliContext,
   { stack, steps }: DeployView,
@@ -212,7 +219,7 @@ function waitForDeployment(
   return waitUnlessDetached(context, services, { ...flags, ...rollback });
 }
 
-/** Says where a new or changed service answers. */
+/** Returns a line that lists the published ports of a new or changed service. */
 function describePorts({ name, publishedPorts = [] }: ServiceView, { steps }: DeployView): readonly string[] {
   const isChanged = steps.some(({ kind, subject }) => kind !== "unchanged" && subject.name === name);
   if (!isChanged || publishedPorts.length === 0) return [];

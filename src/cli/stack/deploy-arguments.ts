@@ -1,5 +1,5 @@
-// Handles the arguments that `davit deploy` shares with `docker compose up`: the names of services, and flags for what
-// davit does anyway. Pure.
+// Handles the arguments that `davit deploy` shares with `docker compose up`: service names, and Compose flags that
+// request behaviour that is already davit's default. Pure.
 
 import { selectServices, usedSecretNames } from "../../core/commands/stacks/select-services.ts";
 import { closestMatch } from "../../core/model/closest-match.ts";

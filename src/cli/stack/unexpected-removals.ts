@@ -1,5 +1,6 @@
-// Warns before a deployment removes services that Docker Compose would leave running: those of inactive profiles, and
-// those of another project whose folder has the same name.
+// Warns before a deployment removes services that Docker Compose would leave running. There are two cases: the
+// service's profile is not active, or the service belongs to another project that has the same folder name, and so the
+// same stack name.
 
 import { profilesOf } from "../../compose/profiles.ts";
 import { get, mapAt } from "../../compose/tree/node.ts";

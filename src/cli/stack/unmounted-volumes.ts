@@ -8,8 +8,8 @@ import type { StackSpec } from "../../core/model/service-spec.ts";
 import { type CliContext, printInfo } from "../context.ts";
 
 /**
- * Returns a function that prints each warning once. A deployment calls it before it replaces tasks, and again when the
- * new images run.
+ * Returns a function that prints each warning once. `davit deploy` calls that function twice: before it replaces any
+ * tasks, and again once the new images are running.
  */
 export function createVolumeWarner(context: CliContext, stack: StackSpec): () => Promise<void> {
   const printedWarnings = new Set<string>();

@@ -1,5 +1,5 @@
-// Installs the coordinator's binary on this machine, together with the binaries next to it for nodes with other CPU
-// architectures.
+// Installs the coordinator's binary on this machine. Binaries for nodes with other CPU architectures are installed too,
+// if they are in the same directory as the running binary.
 
 import {
   chmodSync,

@@ -46,8 +46,8 @@ WantedBy=multi-user.target
 }
 
 /**
- * Adds the settings that the units of 0.2.0 and earlier lack. An upgrade writes a drop-in, because the unit may hold
- * the user's options.
+ * A systemd drop-in with the settings that are missing from the units of davit 0.2.0 and earlier. An upgrade writes
+ * this file instead of replacing the unit, because the unit may contain the user's options.
  */
 export const RESTART_DROP_IN = {
   path: `/etc/systemd/system/${UNIT_NAME}.d/10-davit-restart.conf`,

@@ -1,5 +1,5 @@
-// Finds the binaries for an upgrade: the running binary or the file given with --binary, and next to it the binaries
-// for other CPU architectures.
+// Finds the binaries for an upgrade. The main binary is the file given with --binary, or else the running binary.
+// Binaries for other CPU architectures are looked up in the same folder.
 
 import { closeSync, existsSync, openSync, readSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";

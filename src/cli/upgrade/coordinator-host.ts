@@ -121,7 +121,10 @@ export async function inspectCoordinator({ shell, socketPath }: CoordinatorHost)
   };
 }
 
-/** Makes systemd restart the coordinator without limit. A package's unit and a user's own unit are left alone. */
+/**
+ * Removes the unit's start limit, so that systemd never gives up restarting the coordinator. Does nothing if the unit
+ * comes from a Debian package or was written by the user.
+ */
 export async function removeStartLimit(shell: HostCommands, facts: CoordinatorFacts): Promise<void> {
   if (!facts.hasStartLimit || facts.unit !== UNIT_NAME || facts.package !== "") return;
   const { toScriptInput } = await import("../../ssh/bootstrap/agent.ts");

@@ -73,7 +73,10 @@ export class NodeUpgrader {
     }
   }
 
-  /** Resolves the SSH user and keys for a node: from the flags, from the node's join, or from ~/.ssh/config. */
+  /**
+   * Resolves the SSH user and keys for a node. The flags take precedence over ~/.ssh/config. Without --user, it prefers
+   * the SSH user that added the node to the cluster.
+   */
   async #resolveLogin(client: DavitClient, { name, address }: NodeView) {
     const { resolveTarget } = await import("../../ssh/config/resolve.ts");
     const { user: userFlag, identity, sshConfig } = this.#flags;

@@ -79,7 +79,8 @@ function sourceOf({
 }
 
 /**
- * Returns an error handler for unknown volumes. It adds a hint that --from makes the command work for a removed volume.
+ * Returns an error handler that adds a hint to `not_found` errors: with --from, the command also works for a volume
+ * that has been removed.
  */
 function suggestFrom(command: string): (error: unknown) => never {
   return (error) => {

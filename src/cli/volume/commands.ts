@@ -191,8 +191,9 @@ type PruneFlags = Omit<RmFlags, "keepData"> & { readonly all: boolean; readonly 
 type PruneSelection = Readonly<Record<"unused" | "withStaleData" | "kept", readonly VolumeView[]>>;
 
 /**
- * Selects the data to prune. `kept` lists the volumes whose current data is unreachable, missing or in doubt. Their
- * stale copies (`oldOn`) and pre-import data must not be deleted, because that may be the only data left.
+ * Selects the data to prune. `kept` lists the volumes whose current data is unreachable, missing or in doubt. Their old
+ * data may be the only data left, so it must not be deleted. Old data means outdated copies (`oldOn`) and data that an
+ * import or a restore has replaced.
  */
 function selectForPrune(volumes: readonly VolumeView[], all: boolean, downNodes: readonly string[]): PruneSelection {
   const candidates = volumes.filter(
@@ -410,7 +411,7 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
     }
     const withCopy = (await client("GET /v1/volumes")).filter((other) => other.copy !== undefined && other.id !== id);
     const promoted = await client("POST /v1/volumes/{ref}/promote", { ref: id });
-    // volumes that one service mounts are promoted together
+    // If a service mounts several volumes, they are all promoted together.
     const promotedTogether = (await client("GET /v1/volumes")).filter((other) =>
       withCopy.some((before) => before.id === other.id && before.nodes.join() !== other.nodes.join()),
     );

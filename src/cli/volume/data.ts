@@ -53,8 +53,8 @@ export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
 });
 
 /**
- * Finds out why an export failed. Once the response has started, the coordinator can only abort it, so it reports the
- * reason in an event.
+ * Reads from the event log why an export failed. The coordinator cannot send an error once its response has started. It
+ * can only abort the response and record the reason in an event.
  */
 async function findExportFailure(context: CliContext, ref: string, sinceMs: number): Promise<DavitError | undefined> {
   const client = await context.client();
@@ -177,7 +177,10 @@ export const volumeMove = buildCommand<
   },
 });
 
-/** Says what happens to the old copies that the target node of a move had `before` it started. */
+/**
+ * Prints whether davit keeps or deletes the old copies on the target node of a move. `before` lists the volumes as they
+ * were before the move started.
+ */
 async function printOldCopies(context: CliContext, before: readonly VolumeView[], to: string): Promise<void> {
   const ids = before.filter(({ oldOn, transfer }) => oldOn?.includes(to) && transfer === undefined).map(({ id }) => id);
   if (ids.length === 0) return;

@@ -27,8 +27,8 @@ export type Rows<Row> = Readonly<Record<string, Row>>;
 const MAX_LEVELS = 4;
 
 /**
- * An index over the key table. The functions that read Compose values receive it as an argument from load.ts and do not
- * import it. That allows the rows to refer to these functions without an import cycle.
+ * An index over the key table. The table's rows refer to the functions that read Compose values, and those functions
+ * need this index. To avoid an import cycle, load.ts passes the index to them as an argument.
  */
 export class KnownKeys<Row extends KeySupport = KeySupport> {
   readonly #rows: Rows<Row>;

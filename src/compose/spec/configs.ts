@@ -1,5 +1,6 @@
-// Reads the top-level `configs` (from a file, inline text or a variable) and the config mounts of services. Mounted
-// local files are also sent as configs, because the nodes do not have them. Pure except for reading files.
+// Reads the top-level `configs` (from a file, inline text or a variable) and the config mounts of services. A local
+// file that a service bind-mounts also becomes a config, because the nodes do not have that file. Pure except for
+// reading files.
 
 import { encodeFolder, type FolderEntry } from "../../core/model/folder-contents.ts";
 import {

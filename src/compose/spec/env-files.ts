@@ -9,8 +9,8 @@ import { absolutePath } from "../tree/paths.ts";
 import type { Reader } from "./reader.ts";
 
 /**
- * Limit on the total size of a stack's env and label files. A file counts once per reference. A larger stack could not
- * be sent anyway.
+ * Limit on the total size of a stack's env and label files. A file is counted again each time it is referenced. A stack
+ * above this limit would be too large to send to the coordinator anyway.
  */
 export const MAX_ENV_CHARS = 16 * 1024 * 1024;
 

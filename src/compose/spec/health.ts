@@ -12,8 +12,8 @@ import type { Reader } from "./reader.ts";
 import { readProbe } from "../x-davit/health.ts";
 
 /**
- * Docker's defaults, except for a shorter start interval. One probe per second costs little while the task serves no
- * traffic.
+ * Docker's defaults, except for a shorter interval between probes while a task starts. A starting task serves no
+ * traffic yet, so one probe per second costs little.
  */
 const DEFAULTS = {
   intervalMs: 30_000,

@@ -120,8 +120,8 @@ export class LocalMounts {
   }
 
   /**
-   * Warns about a folder inside another folder that becomes a volume. Locally the two share files; on the nodes they do
-   * not.
+   * Warns if a folder is inside a writable folder, which becomes a volume. On the user's machine the two folders share
+   * files; on the nodes they do not.
    */
   #warnIfNested({ at, path, source, folder }: LocalFolder): void {
     const outerFolder = [...this.#writableFolders].find(
@@ -228,8 +228,8 @@ function fileHint(target: string): string {
 }
 
 /**
- * Makes an entry owned by root and world-readable, like a config. The result then does not depend on which user
- * deploys.
+ * Sets an entry's owner to root and makes it world-readable, like a config. The result then does not depend on which
+ * user deploys.
  */
 function toWorldReadable(entry: FolderEntry): FolderEntry {
   if (entry.kind === "link") return entry;

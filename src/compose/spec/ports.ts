@@ -94,8 +94,8 @@ function readLongSyntax(reader: Reader, map: MapNode, path: string): ParsedPort 
 }
 
 /**
- * Returns `name` and `app_protocol` as names for SRV records. Values that are not valid DNS labels are only
- * documentation and are dropped.
+ * Returns `name` and `app_protocol` as names for SRV records. A value that is not a valid DNS label is treated as a
+ * mere description and dropped.
  */
 function readNames(reader: Reader, map: MapNode, path: string): readonly string[] {
   const values = [

@@ -283,8 +283,8 @@ export class Assembler {
   }
 
   /**
-   * Limits the size of the merged tree. Services that extend a large service share its nodes in memory, but each is
-   * read separately.
+   * Limits the size of the merged tree. If several services extend one large service, they share its values in memory.
+   * The shared values still count once per service, because each service is read separately.
    */
   #checkSize(root: MapNode): void {
     let remaining = MAX_STACK_NODES;

@@ -43,7 +43,10 @@ class EnvReader implements EnvFile {
    */
   readonly #scope: Record<string, string>;
   #offset = 0;
-  /** The last offset whose line number was computed, so that each line is counted once. */
+  /**
+   * The offset and line number from the last lookup. The next lookup continues from here, so that no line is counted
+   * twice.
+   */
   #lastCounted = { at: 0, line: 1 };
 
   constructor(text: string, shellVariables: Environment, earlierVariables: Environment) {

@@ -160,7 +160,7 @@ class TreeReader {
       }
       if (this.isLimitExceeded) break;
     }
-    // Explicit keys override merged ones. Merged keys come first in the order.
+    // The mapping's own keys override the keys from `<<`. In the result, the keys from `<<` come first.
     return new Map([...mergedEntries, ...explicitEntries]);
   }
 

@@ -113,7 +113,10 @@ function updateKey(node: ComposeNode, key: string, change: (value: ComposeNode) 
 
 const LOCAL_VARIABLE = /^\$(?:PWD|HOME)\b|^\$\{(?:PWD|HOME)\}/;
 
-/** Checks whether the value starts with ${PWD} or ${HOME} in the source, which makes it a path on the local machine. */
+/**
+ * Checks whether the value started with ${PWD} or ${HOME} before interpolation. Such a value is a path on the user's
+ * machine.
+ */
 export function startsWithLocalVariable(node: ComposeNode | undefined): boolean {
   return node?.kind === "scalar" && node.origin !== undefined && LOCAL_VARIABLE.test(node.origin.sourceText);
 }

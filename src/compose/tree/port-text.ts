@@ -1,4 +1,5 @@
-// Splits the short port syntax into its parts without validating them. Both merging and reading use it. Pure.
+// Splits the short port syntax into its parts without validating them. It is used both to merge Compose files and to
+// read a service's ports. Pure.
 
 export type PortText = {
   readonly hostIp: string | undefined;

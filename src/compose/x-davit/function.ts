@@ -123,8 +123,8 @@ function withVariable(spec: ServiceSpec, name: string, value: string): ServiceSp
 }
 
 /**
- * Builds the job for scheduled runs. It has the function's code, variables, mounts and networks, but no ports, aliases
- * or replica settings. A failed run is not retried.
+ * Builds the job for scheduled runs. The job has the function's code, variables, mounts and networks, but no ports,
+ * aliases or replica settings. A failed run is not retried.
  */
 function scheduledJob(context: Context, spec: ServiceSpec, keys: JobKeys, path: string): ServiceSpec {
   const { name, labels, links, template } = spec;
@@ -151,8 +151,8 @@ function scheduledJob(context: Context, spec: ServiceSpec, keys: JobKeys, path: 
 }
 
 /**
- * Extends a service's network policy (`reach.policy`): if it allows a function, it also allows that function's
- * scheduled job.
+ * Extends a service's network policy (`reach.policy`), which lists the services that may connect to it. If a function
+ * with a schedule is on the list, its scheduled job is added too.
  */
 function allowScheduledJobs(spec: ServiceSpec, scheduledFunctionNames: ReadonlySet<string>): ServiceSpec {
   const policy = spec.reach?.policy?.flatMap((caller) =>

@@ -158,8 +158,8 @@ function readAffinities(
 }
 
 /**
- * Reads `x-davit.with` and returns the full name of that service. Each replica runs on the node of that service's
- * replica with the same number.
+ * Reads `x-davit.with`, which names a partner service, and returns the partner's full name. Replica N of this service
+ * runs on the same node as replica N of the partner.
  */
 function readColocation(
   reader: Reader,

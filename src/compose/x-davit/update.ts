@@ -46,8 +46,8 @@ export const UPDATE_KEYS: KeyTable = {
 };
 export const UPDATE_STRATEGIES = ["rolling", "canary", "blue-green"] as const;
 /**
- * `hold` is how long the new tasks must be healthy before an update continues. With this value, the update waits until
- * a user promotes it.
+ * A special value for `hold`: the update waits until a user promotes it. Normally `hold` is a duration: how long the
+ * new tasks must be healthy before the update continues.
  */
 const UNTIL_PROMOTED = "until-promoted";
 const DEFAULT_CANARIES = { tasks: 1 } as const;

@@ -36,8 +36,9 @@ const RETRY_MS = 30_000;
 const MAX_SLEEP_MS = 3_600_000;
 
 /**
- * Renewal advice is the time window in which the ACME server suggests renewing a certificate. This is the delay before
- * the next request if the server gave none. Requests are always at least `MIN_ADVICE_INTERVAL_MS` apart.
+ * How long to wait before asking again if the ACME server gave no renewal advice. Renewal advice is the time window in
+ * which the server suggests renewing a certificate. Requests for advice are always at least `MIN_ADVICE_INTERVAL_MS`
+ * apart.
  */
 const ADVICE_RETRY_MS = 6 * 3_600_000;
 const MIN_ADVICE_INTERVAL_MS = 600_000;

@@ -1,5 +1,6 @@
 // Runs a controller's jobs in the background, one at a time per key. A failed job cannot start again until its backoff
-// has expired. The queue stores no jobs: `onReady` wakes the controller, which derives them from the state again.
+// has expired. The queue does not store waiting jobs. Instead, `onReady` wakes the controller, which reads the state
+// again and submits the jobs that are still needed.
 
 import { reasonOf } from "../../core/model/errors.ts";
 import type { Clock, Timer } from "../../ports/clock.ts";

@@ -119,7 +119,8 @@ export class AssignmentSender {
   }
 
   /**
-   * True if the agent received newer assignments from a previous session. It would then ignore a part without replying.
+   * True if the agent already has newer assignments than this session has sent, because an earlier session delivered
+   * them. Such an agent would ignore the next part and not confirm it.
    */
   #isAgentAhead(): boolean {
     if (this.#receivedVersion === undefined || this.#sentVersion === undefined) return false;

@@ -1,5 +1,6 @@
-// Builds the routes (the network configuration that all nodes receive) as hashed sections. Only sections whose records
-// have changed are rebuilt, so one change among a thousand services costs one section.
+// Builds the routes: the network configuration that all nodes receive. The routes are divided into sections, each with
+// a hash. A section is rebuilt only if its records have changed, so changing one service of a thousand rebuilds only
+// that service's sections.
 
 import { asId, type NodeId, type ServiceId, type TaskId } from "../../core/model/ids.ts";
 import type { Change, Task } from "../../core/model/records.ts";
@@ -121,8 +122,8 @@ export class RoutesDocuments {
   }
 
   /**
-   * Drops oversized ingress routes, which version 0.2.0 could store. Agents cannot read such a section, so sending it
-   * would close every session.
+   * Drops a service's ingress routes if they are too large. The state may contain such routes, because davit 0.2.0
+   * accepted them. Agents cannot read a section of that size, so sending it would close every session.
    */
   #dropIfOversized(serviceId: string, routes: IngressRoutes | undefined): IngressRoutes | undefined {
     const bytes = routes === undefined ? 0 : jsonBytes(routes);

@@ -1,6 +1,7 @@
-// Records the image digest that a service's containers run, if the service's version has no digest yet. That happens if
-// an earlier release created the version, or if the registry was down at the deployment. No task is replaced. If the
-// containers run different images, or no registry has the image, the version stays without a digest.
+// Fills in the image digest of a service version that has none, by reading it from the running containers. The digest
+// is missing if an earlier davit release created the version, or if the registry was down during the deployment. No
+// task is replaced. If the containers run different images, or no registry has the image, the version stays without a
+// digest.
 
 import { adoptImageDigest, followsTag } from "../../core/commands/image-digests.ts";
 import { currentVersion } from "../../core/commands/versions.ts";

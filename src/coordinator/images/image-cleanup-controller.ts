@@ -1,4 +1,5 @@
-// Removes the images stored on the coordinator that no service needs, then deletes their layers from its disk.
+// Cleans up the images that the coordinator stores. It removes the images that no service needs, then deletes their
+// layers from the coordinator's disk.
 
 import { collectImages } from "../../core/commands/images.ts";
 import { blobsOf } from "../../core/model/image.ts";

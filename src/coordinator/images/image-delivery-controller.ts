@@ -97,7 +97,7 @@ export class ImageDeliveryController extends Controller {
   }
 }
 
-/** Returns the stored images that preparing tasks need, keyed by node ID. */
+/** Returns the stored images that each node needs for its tasks in the state "preparing", keyed by node ID. */
 function requiredImages({ state }: World): ReadonlyMap<string, ReadonlySet<string>> {
   const required = new Map<string, Set<string>>();
   for (const { id, nodeId, serviceId, specVersion } of state.task.values()) {

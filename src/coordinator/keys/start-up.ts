@@ -1,5 +1,6 @@
-// Handles the start of a coordinator. Each start gets a new number (epoch), which is appended to the list of all starts
-// (the epoch chain). The first start also creates the cluster record, the signing key and the SSH key.
+// Handles the start of a coordinator. Each run of the coordinator gets the next sequence number (epoch), which is
+// appended to the list of all runs (the epoch chain). The first start also creates the cluster record, the signing key
+// and the SSH key.
 
 import { createIssuerKey } from "../../auth/keys.ts";
 import { seal } from "../../auth/seal.ts";

@@ -91,7 +91,8 @@ export class AgentUpgrades {
           report(progress);
         },
       });
-      // An earlier attempt may have just restarted the agent, so wait for it, but accept the current session.
+      // This attempt did not restart the agent, but an earlier attempt may just have done so. Wait until the node is
+      // ready, without requiring a new session.
       if (!isRestarted) return await this.#waitUntilReady(node, sessionCount - 1);
       report({ step: "ready", state: "started", message: "wait until the node is ready again", elapsedMs: 0 });
       await this.#waitUntilReady(node, sessionCount);

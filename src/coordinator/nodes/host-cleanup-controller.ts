@@ -40,7 +40,7 @@ export class HostCleanupController extends Controller {
   /** The time of the next attempt (boot clock), keyed by node ID. */
   readonly #dueAtMs = new Map<NodeId, number>();
   readonly #attempts = new Map<NodeId, Promise<unknown>>();
-  /** Nodes whose host is being uninstalled right now. This must not be interrupted. */
+  /** Nodes on whose host davit is being uninstalled right now. An uninstall must not be interrupted. */
   readonly #removing = new Set<NodeId>();
   #activeJoins = 0;
 

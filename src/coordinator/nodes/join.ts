@@ -38,8 +38,8 @@ import type { Coordinator } from "../coordinator.ts";
  */
 const READY_TIMEOUT_MS = 20_000;
 /**
- * How long to wait before a session that is still open counts as alive. By then, keep-alives would have closed the
- * connection to a dead host.
+ * How long to watch an open session to find out whether its host is alive. If the host is dead, failed keep-alives
+ * close the connection within this time.
  */
 const DEAD_CONNECTION_MS = 7_000;
 const POLL_INTERVAL_MS = 50;

@@ -26,8 +26,8 @@ export async function verifyHostKey(
 }
 
 /**
- * Removes the cluster's key from those jump hosts of a removed node that no other node uses. `state` is the state after
- * the removal. Returns one message for each such jump host.
+ * Removes the cluster's key from a removed node's jump hosts, unless another node still uses them. `state` is the state
+ * after the node's removal. Returns one message for each jump host that no other node uses.
  */
 export async function releaseJumpHosts(
   links: AccessLinks,

@@ -32,8 +32,8 @@ const STAGING_DIR = "restoring";
 /** The setting that records which backup was restored, so that a repeated command can be detected. */
 const RESTORED_FROM_SETTING = "restored-from";
 /**
- * How long to wait for the nodes' leases to expire. After the old coordinator's machine loses power, a node still
- * reports it as connected until the lease expires.
+ * How long to wait for the nodes' leases to expire. If the old coordinator's machine loses power, each node reports
+ * that coordinator as connected until the node's lease expires.
  */
 const LEASE_WAIT_MS = 8_000;
 const QUERY_RETRY_MS = 1_000;
@@ -240,8 +240,8 @@ function adoptionOf(
 }
 
 /**
- * Saves the updated state and the nodes' epochs (the numbers of the coordinator starts that they have accepted). A node
- * accepts a coordinator only if the coordinator knows the node's latest epoch.
+ * Saves the updated state and the epochs that the nodes have accepted. An epoch is the sequence number of a coordinator
+ * run. A node accepts a coordinator only if the coordinator knows the node's latest epoch.
  */
 async function save(
   { clock }: RestorerInput,

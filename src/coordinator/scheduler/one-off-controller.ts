@@ -6,7 +6,7 @@ import { removeOneOffs } from "../../core/commands/one-off.ts";
 import { runKey } from "../../core/model/job.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
-/** A slow reader gets this long to receive the rest of the output before the container is removed. */
+/** How long a container is kept after its command has ended, so that a slow client can read the remaining output. */
 const KEEP_ENDED_MS = 600_000;
 
 export class OneOffController extends Controller {

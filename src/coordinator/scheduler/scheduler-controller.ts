@@ -125,7 +125,8 @@ export class SchedulerController extends Controller {
       recheckedIds ??= this.#upToDate.recheckOldest(nowMs, startedMs);
       const result = plan(world, nowMs, newId, nextRunTime, { limit: MAX_STEPS, isUpToDate });
       this.#upToDate.add(result.upToDate, startedMs);
-      // Check only on the committed state: the cache has not yet seen the changes of other mutations in the same batch.
+      // Look for missed changes only if this plan used the committed state. Otherwise the state includes other changes
+      // from the same commit batch, which the cache has not seen yet.
       if (isFirst && plannedState === this.context.queue.state)
         this.#logMissedChanges(recheckedIds, result, plannedState);
       return result;

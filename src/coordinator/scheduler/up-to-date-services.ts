@@ -97,7 +97,10 @@ export class UpToDateServices {
     this.#clusterWide.clear();
   }
 
-  /** Call it for every change to the state that is used for planning, committed or not. */
+  /**
+   * Invalidates the entries that these changes affect. Call it for every change that the planner sees, even if the
+   * change is not committed yet.
+   */
   trackChanges(changes: readonly Change[]): void {
     if (changes.length > 0) this.recheckClusterWide();
     for (const change of changes) {

@@ -83,8 +83,9 @@ export class CoordinatorVotes {
   }
 
   /**
-   * Recounts an undecided vote. Call it when nodes have changed. Only a new refusal can overturn an acceptance, because
-   * removing a node says nothing about the coordinator's data.
+   * Counts the votes again if the result is undecided. Call it when nodes have changed. Once the majority has accepted
+   * this coordinator, only a new refusal can change the result. Removing a node cannot, because it does not show that
+   * the coordinator's data is stale.
    */
   recount(): void {
     if (this.#acceptance.verdict === "undecided") this.#evaluate();

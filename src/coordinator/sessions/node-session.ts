@@ -268,7 +268,7 @@ export class NodeSession {
     if (this.#closeReason === undefined) this.#routes?.sendChanges();
   }
 
-  /** How long the node has had unapplied routes. */
+  /** How long the node has been behind in applying route updates. */
   get routesBehindMs(): number {
     return this.#routes?.behindMs ?? 0;
   }

@@ -177,7 +177,7 @@ export class PresenceController extends Controller {
       .catch(() => log.error("cannot save the failover event"));
   }
 
-  /** Saves which nodes are lost or have returned, so that users and the planner can see since when. */
+  /** Saves which nodes are lost or have returned. Users and the planner can then see when a node was lost. */
   #save(): void {
     // A pending commit reads the latest presence when it runs.
     if (this.#isSavePending) return;

@@ -58,7 +58,8 @@ export class Sessions {
       ...input.context,
       events: {
         ...input.context.events,
-        // Reject before the first heartbeat, so that the node does not become ready.
+        // Fail the handshake if no session may stay open now. This happens before the first heartbeat, so the node is
+        // never marked as ready.
         onWelcome: (id, welcome) => {
           const welcomed = input.context.events.onWelcome(id, welcome);
           const reason = input.pauseReason();
@@ -162,7 +163,7 @@ export class Sessions {
     this.#routesThrottle.add([...this.#connections.values()].flatMap(({ session }) => session ?? []));
   }
 
-  /** Returns how long a connected node has had unapplied routes. */
+  /** Returns how long a connected node has been behind in applying route updates. */
   routesBehindMs(id: NodeId): number {
     return this.#connections.get(id)?.session?.routesBehindMs ?? 0;
   }

@@ -63,8 +63,8 @@ async function createBackup({
   };
   return await packBackup(metadata, {
     "davit.db": bytes,
-    // If the backup is unpacked over an older data directory, this empty file replaces the old write-ahead log, which
-    // would corrupt the database.
+    // The backup may be unpacked over an older data directory. The old write-ahead log there would corrupt the
+    // database, so this empty file overwrites it.
     "davit.db-wal": new Uint8Array(0),
     "secret.key": secretKey,
   });

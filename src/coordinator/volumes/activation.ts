@@ -34,8 +34,8 @@ export async function sourceHistory(
 }
 
 /**
- * Activates the staged data of a move, an import or a restore. Replaced data is kept in another volume: the result maps
- * each volume's ID to that volume's name.
+ * Activates the staged data of a move, an import or a restore. If this replaces existing data, the node keeps the old
+ * data in a separate volume. Returns the names of those separate volumes, keyed by the ID of the original volume.
  */
 export async function activateTransfer(
   store: ActivationStore,
@@ -59,8 +59,9 @@ export async function activateTransfer(
 }
 
 /**
- * Returns the volumes for which the target node has data that must be kept, because it is not an earlier replica of the
- * same source. The new replica must not be hard-linked to such data: after a promotion, tasks would then change both.
+ * Returns the names of the volumes whose existing data on the target node must be kept. Data must be kept unless it is
+ * an earlier replica of the same source. The new replica must not share hard links with kept data. Otherwise, once the
+ * replica becomes the live volume, tasks that write to it would also change the kept data.
  */
 export async function namesOfDataToKeep(
   store: Pick<VolumeStoreClient, "list">,
@@ -79,7 +80,10 @@ export async function namesOfDataToKeep(
   });
 }
 
-/** Activates the staged replica of a volume. The inventory controller records any data that the node sets aside. */
+/**
+ * Activates the staged replica of a volume. The node may keep existing data in a separate volume. Recording that volume
+ * is left to the inventory controller.
+ */
 export async function activateReplica(
   store: ActivationStore,
   state: State,

@@ -27,8 +27,8 @@ export type Copy = {
 export type PassResult = { readonly hasChanged: boolean; readonly digest: string };
 
 /**
- * With `isFinal`, the volume's services are stopped or paused. To keep that short, a final pass fails if it would have
- * to copy all files again.
+ * Runs one pass. During a final pass (`isFinal`), the services that use the volume are stopped or paused. To keep their
+ * downtime short, a final pass fails if it would have to copy all files again.
  */
 export async function runPass(transports: CopyTransports, copy: Copy, isFinal: boolean): Promise<PassResult> {
   const { call } = transports.operations;
@@ -74,8 +74,9 @@ async function rejectCopy({ operations }: CopyTransports, { from, to, names }: C
 }
 
 /**
- * A replica keeps the old version of each changed file until the sync is complete. Later passes of a move replace one
- * file at a time.
+ * Returns the free space that the target needs for a pass. A replica needs room for all changed files, because it keeps
+ * their old versions until the sync is complete. After its first pass, a move needs room only for the largest file,
+ * because it replaces files one at a time.
  */
 function neededSpace({ space, largestFileBytes }: Changes, replacesFiles: boolean): Space {
   return replacesFiles ? { bytes: largestFileBytes, inodes: 1 } : space;

@@ -20,7 +20,10 @@ export const AVOID_DIRECT_MS = 15 * 60_000;
 /** How long one side gets to report its own error after the other has failed. */
 const ERROR_GRACE_MS = 2_000;
 
-/** One side of a pipe. `start` starts its operation with `VolumeOperations.stream`, and passes on both arguments. */
+/**
+ * One side of a pipe. `start` must start this side's operation by calling `VolumeOperations.stream` with the given
+ * `peer` and `options`.
+ */
 type PipeEnd<Peer, Result> = {
   readonly node: Node;
   readonly start: (peer: Peer, options: OperationOptions) => AsyncGenerator<Uint8Array, Result>;
@@ -56,7 +59,10 @@ export function createPeerPipe({ clock, log, newKey }: PeerPipeInput): PeerPipe 
   };
 }
 
-/** Aborts the signal that `run` gets when `run` ends, so that no operation outlives it. */
+/**
+ * Calls `run` with an abort signal, and aborts that signal when `run` ends. This stops any operation that is still
+ * running.
+ */
 async function withAbort<Result>(
   outer: AbortSignal | undefined,
   run: (signal: AbortSignal) => Promise<Result>,

@@ -22,7 +22,7 @@ export type BackupTarget = {
   readonly node: Node;
   /** The ID of the volume that is backed up or restored. */
   readonly volumeId: string;
-  /** The name of the volume that the backups were made of. It is also their folder in the repository. */
+  /** The name of the volume that was backed up. The backups' folder in the repository has the same name. */
   readonly name: string;
   readonly repository: BackupRepository;
   /** The node that holds the repository, if it is on a node. */
@@ -65,7 +65,10 @@ export function createRepositoryClient(
   { shell, operations, peerPipe }: RepositoryClientInput,
   runOnOldAgent: RunRestic,
 ): RepositoryClient {
-  /** A check of a repository and the first backup often need restic at the same time. */
+  /**
+   * The restic installations in progress, by node ID. Callers share them, because a repository check and the first
+   * backup often need restic at the same time.
+   */
   const installations = new Map<string, Promise<void>>();
   return {
     install: (node) => {

@@ -1,5 +1,6 @@
-// Cleans the secrets that restic gets. A secret that was made from a text file ends with a line break, and on Windows
-// may start with a byte order mark. Users do not mean either to be part of the password. Pure.
+// Removes unintended characters from the secrets that are passed to restic. A secret that was made from a text file
+// ends with a line break. If the file came from Windows, it may also start with a byte order mark. Users do not intend
+// these characters to be part of the password. Pure.
 
 import { DavitError } from "../../core/model/errors.ts";
 import { SSH_KEY_VARIABLE } from "../../core/model/volume-backup.ts";

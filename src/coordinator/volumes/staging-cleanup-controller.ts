@@ -1,6 +1,7 @@
-// Deletes staging volumes that no operation owns. They remain if the coordinator or a node fails during a move, an import,
-// a restore or a replica sync. A node is checked when it connects, and when an operation on it starts or ends.
-// Those that cannot be deleted at once are recorded, so that users see them.
+// Deletes staging volumes (temporary volumes for incoming data) that no operation uses any more. They are left behind
+// if the coordinator or a node fails during a move, an import, a restore or a replica sync. A node is checked when it
+// connects, and when an operation on it starts or ends. Volumes that cannot be deleted immediately are recorded as
+// "leftovers", so that users can see them.
 
 import { ChangeSet } from "../../core/commands/change-set.ts";
 import { leftoversOn, recordLeftovers } from "../../core/commands/volumes/staging-leftovers.ts";
@@ -29,7 +30,8 @@ export class StagingCleanupController extends Controller {
   readonly #used = new Map<NodeId, readonly string[]>();
 
   constructor(context: ControllerContext, input: StagingCleanupControllerInput) {
-    // An operation can start and fail between two regular checks.
+    // Also run whenever an operation changes. The periodic checks alone would miss an operation that starts and fails
+    // between two of them.
     super(context, {
       name: "volume-staging-cleanup",
       wakeOn: ({ kind }) => kind === "volumeTransfer" || kind === "volumeBackup" || kind === "volumeReplica",

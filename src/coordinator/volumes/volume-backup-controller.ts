@@ -132,7 +132,10 @@ export class VolumeBackupController extends Controller {
     }
   }
 
-  /** Checks repositories from the node that will make the backups. Old agents are not checked. */
+  /**
+   * Starts the repository checks that are due. Each check runs on the node that will make the backups. A check is
+   * skipped if it would involve an outdated agent.
+   */
   #startChecks(nowMs: number): void {
     const { queue, worldOf } = this.context;
     const { state } = queue;
@@ -145,7 +148,10 @@ export class VolumeBackupController extends Controller {
     }
   }
 
-  /** Only reads. A repository that is created now would fix a password that the user may still want to choose. */
+  /**
+   * Checks the repository by listing its snapshots, and records the result. It does not create the repository, because
+   * that would set its password, and the user may still want to choose one.
+   */
   async #checkRepository(stage: ReadyStage): Promise<undefined> {
     const { queue, clock } = this.context;
     const { hosts, newPassword, commandContext } = this.#input;
@@ -154,7 +160,8 @@ export class VolumeBackupController extends Controller {
     const repository = volume.backup?.repository ?? "";
     let failure: string | undefined;
     try {
-      // The first backup would generate the default password. This one is not saved.
+      // The default password may not exist until the first backup generates it. In that case use a temporary one, in a
+      // copy of the state that is not saved.
       const state = copyState(queue.state);
       if (volume.backup?.password === undefined)
         applyChanges(state, ensureDefaultPassword(state, newPassword(PASSWORD_SECRET), commandContext()).changes);

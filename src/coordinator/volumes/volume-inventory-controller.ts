@@ -1,7 +1,7 @@
-// Keeps the coordinator's volume records and the nodes in agreement. Each node stores a history with its copy of a
-// volume's data, which shows whether that copy is current. This controller lists the volumes and histories of each
-// node, updates the records, and writes changes such as moves back to the histories. Tasks wait for it only after the
-// coordinator was restored from a backup.
+// Keeps the coordinator's volume records consistent with the data on the nodes. Each node stores a history with its
+// copy of a volume's data, and the history shows whether that copy is current. This controller reads each node's
+// inventory (its volumes and their histories) and updates the records. It also writes changes such as moves back to the
+// histories. Tasks have to wait for this controller only if the coordinator was restored from a backup.
 
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { reasonOf } from "../../core/model/errors.ts";
@@ -31,7 +31,10 @@ type Reading = { readonly key: string | undefined; readonly bootMs: number; read
 export class VolumeInventoryController extends Controller {
   readonly #input: VolumeInventoryControllerInput;
   readonly #readings = new Map<NodeId, Reading>();
-  /** The revision of the state at the last review. Undefined if a reading has changed since. */
+  /**
+   * The state's revision when it was last compared with the nodes' inventories. Undefined if an inventory has changed
+   * since.
+   */
   #reviewedRevision: number | undefined;
 
   constructor(context: ControllerContext, input: VolumeInventoryControllerInput) {

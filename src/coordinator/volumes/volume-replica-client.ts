@@ -15,9 +15,9 @@ const MAX_PAUSE_MS = 10_000;
 
 export type VolumeReplicaClient = {
   /**
-   * Copies the changes since the last sync into the staging volume, or everything the first time. Returns false if
-   * nothing had changed. `isPaused` means that the volume cannot change during the sync. With `isSeparate`, the
-   * staging volume shares no files with the data that the target node has under the volume's name.
+   * Copies the changes since the last sync into the staging volume. The first sync copies everything. Returns false if
+   * nothing had changed. `isPaused` means that the volume cannot change during the sync. The target node may already
+   * have a volume with this name. With `isSeparate`, the staging volume shares no files with that volume.
    */
   readonly sync: (from: Node, to: Node, volume: Volume, isPaused: boolean, isSeparate?: boolean) => Promise<boolean>;
   /** Pauses the containers that use the volumes, for at most MAX_PAUSE_MS. */

@@ -1,5 +1,5 @@
-// Calls the agents to list a node's volumes, to record whether their data is current (its history), and to swap newly
-// copied data into a volume.
+// Calls a node's agent to list its volumes, to update a volume's history, and to swap newly copied data into a volume.
+// The history is stored with the data and shows whether that data is current.
 
 import type { DataHistory } from "../../core/model/data-history.ts";
 import type { Node } from "../../core/model/records.ts";

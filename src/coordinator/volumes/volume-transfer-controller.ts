@@ -177,8 +177,8 @@ export class VolumeTransferController extends Controller {
         if (!queue.state.volumeTransfer.has(id)) return;
         await hosts.copy(from, to, volume, false, signal);
       }
-      // Always run a second pass. It reveals whether the target has enough space to replace the files that the services
-      // change.
+      // Always run a second pass. It has to replace the files that the services have changed, so it shows whether the
+      // target has enough space for that.
       if (pass > 1 && clock.bootMs() - startedMs < SHORT_PASS_MS) return;
     }
   }

@@ -1,5 +1,6 @@
-// Selects the sections for the next frame of a node's assignments (the tasks that it must run). A change that is too
-// large for one frame is sent as several ordinary changes, so agents of all versions understand it. Pure.
+// Selects the sections to send in the next frame of a node's assignments (the tasks that it must run). An update that
+// is too large for one frame is split into parts. Each part is an ordinary update, so agents of all versions understand
+// it. Pure.
 
 import type { TaskId } from "../model/ids.ts";
 import type { TaskStatus } from "../model/records.ts";

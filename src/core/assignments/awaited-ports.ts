@@ -34,8 +34,8 @@ export function awaitedPorts({
 const MAX_EXPOSED_PORTS = 100;
 
 /**
- * Adds the `expose` ports to a specification, but only if they decide readiness. Otherwise they would needlessly create
- * a new service version.
+ * Adds the `expose` ports to a specification, but only if they determine when its tasks are ready. In all other cases,
+ * adding them would needlessly create a new service version.
  */
 export function withExposed(spec: ServiceSpec, ports: readonly number[]): ServiceSpec {
   const readinessPorts = awaitedPorts(spec);

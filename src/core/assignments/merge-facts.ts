@@ -1,5 +1,6 @@
-// Merges an agent's report about its node (the "facts") into the node's stored status. The coordinator's own fields are
-// kept: `lostAtMs` (when the node was lost before), `lastSeenAtMs` (since when it is lost now) and `recoveredAtMs`. Pure.
+// Merges an agent's report about its node (the "facts") into the node's stored status. The fields that the coordinator
+// sets are kept: `lostAtMs` (the times at which the node was lost), `lastSeenAtMs` (when it was lost, if it is still
+// lost) and `recoveredAtMs`. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import { mapConditions, type NodeConditions } from "../model/node-conditions.ts";
@@ -8,7 +9,10 @@ import type { Welcome } from "../protocol/frames.ts";
 
 type Facts = Welcome["node"];
 
-/** A field that the agent omits is removed, because the problem is resolved or an older agent is running now. */
+/**
+ * Returns the new status. A stored field is dropped if the report omits it. An omitted field means that the problem it
+ * described is resolved, or that the node now runs an older agent.
+ */
 export function mergeFacts(id: NodeId, stored: NodeStatus | undefined, reported: Facts, nowMs: number): NodeStatus {
   const { conditions: _, uncheckedConditions: __, ...facts } = reported;
   const conditions = mergeConditions(stored?.conditions ?? {}, reported, nowMs);

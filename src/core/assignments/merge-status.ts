@@ -14,7 +14,8 @@ export function stateRank(state: TaskState): number {
  */
 export function mergeStatus(stored: TaskStatus | undefined, reported: TaskStatus): TaskStatus | undefined {
   if (stored === undefined) return reported;
-  // An agent that lost its data may report fewer attempts or no result, but its final status still counts as final.
+  // An agent that has lost its data may report too few attempts, or an earlier state. If the report says that the task
+  // will not run again, record that anyway.
   if (reported.attempt <= stored.attempt && isFinal(reported) && !isFinal(stored))
     return stateRank(reported.state) >= stateRank(stored.state)
       ? { ...reported, attempt: stored.attempt }

@@ -46,8 +46,8 @@ export type DigestSource = {
   /** True if the user asked for the newest image of every tag. */
   readonly pull: boolean;
   /**
-   * Returns the tag's digest, or undefined if it could not be resolved. `current` is the service's existing digest,
-   * which it then keeps.
+   * Returns the tag's digest, or undefined if the tag could not be resolved. `current` is the digest that the service
+   * has now. The service keeps it if the result is undefined.
    */
   readonly digestOf: (lookup: DigestLookup, current: string | undefined) => string | undefined;
 };

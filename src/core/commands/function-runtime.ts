@@ -45,7 +45,10 @@ export function syncFunctionRuntime(state: State, nowMs: number): CommandOutcome
   return changeSet.finish(undefined);
 }
 
-/** Jobs and functions that are scaled to zero get the new runtime with their next task. */
+/**
+ * True if the service is a function that must be restarted. A job needs no restart, and neither does a function that is
+ * scaled to zero: their next task gets the new runtime.
+ */
 function isRunningFunction(state: State, service: Service): boolean {
   const { container } = currentVersion(state, service).spec.template;
   return isFunction(container) && !isJobMode(service.mode) && desiredReplicas(service) !== 0;

@@ -1,5 +1,5 @@
-// Decides which digest of its image a service version runs. The digest is stored outside the specification, so that an
-// unchanged Compose file still equals the deployed version. Pure.
+// Decides which image digest a service version uses. The digest is stored outside the specification, so that an
+// unchanged Compose file still matches the deployed specification. Pure.
 
 import { isFunction } from "../model/function.ts";
 import { isClusterImage, normalizeImageName, shortDigest, splitDigest } from "../model/image.ts";
@@ -40,7 +40,10 @@ export function nextImageDigest(
   return digests?.digestOf({ image, refresh }, keptDigest) ?? keptDigest;
 }
 
-/** Returns the digest that running tasks have for this tag. Among several, it is that of the newest version. */
+/**
+ * Returns the digest that running tasks use for this tag. If the tasks belong to several service versions, returns the
+ * digest of the newest version.
+ */
 export function runningDigest(state: State, image: string): string | undefined {
   return [...state.task.values()]
     .filter(({ id }) => state.taskStatus.get(id)?.state === "running")
@@ -93,8 +96,8 @@ export function describeDigestChange(
 }
 
 /**
- * Records the digest that a version's tasks run, in all versions of the service with the same task template. Replaces
- * no task.
+ * Stores the image digest that a version's tasks already use. It is stored in every version of the service that has the
+ * same task template and no digest yet. No task is replaced.
  */
 export function adoptImageDigest(
   state: State,

@@ -100,8 +100,9 @@ export function confirmDead(input: { readonly ref: string; readonly isConnected:
 }
 
 /**
- * Confirms that a host which joined after the restored backup will not return, so that volumes no longer wait for it. If
- * it is added again anyway, its data is still compared.
+ * Confirms that an unknown host will not return. A host is unknown if the coordinator was restored from a backup that
+ * was made before the host joined. Volumes then stop waiting for the host. If it is added again later, its volume data
+ * is still compared with the cluster's.
  */
 export function confirmUnknownHostDead(name: string): Command<void> {
   return (state) => {

@@ -25,7 +25,10 @@ export type OneOffOptions = Pick<ContainerSpec, "command" | "entrypoint" | "user
   readonly tty: boolean;
 };
 
-/** A stack with one service as the Compose file has it, which may differ from the deployed service. */
+/**
+ * A stack that contains one service, as defined in the Compose file. That definition may differ from the deployed
+ * service.
+ */
 export type OneOffTemplate = { readonly stack: StackSpec; readonly secrets: readonly IncomingSecret[] };
 
 /** Copies a deployed service. Throws `conflict` for a function, and `not_supported` if all agents are too old. */
@@ -80,7 +83,8 @@ function copyService(original: ServiceSpec, source: Service | undefined, options
     };
     const changeSet = new ChangeSet();
     changeSet.create("service", record);
-    // Under the same tag, the container runs the same code as the service's tasks.
+    // If the deployed service has the same image tag, reuse its digest. The container then runs the same code as the
+    // service's tasks.
     const deployed = source && currentVersion(state, source);
     const hasSameImage = deployed?.spec.template.container.image === original.template.container.image;
     const imageDigest = hasSameImage ? deployed.imageDigest : undefined;
@@ -116,7 +120,7 @@ function oneOffSpec(
     template: {
       container: {
         ...container,
-        // As in Docker, another entrypoint does not get the old command as its arguments.
+        // As in Docker, overriding the entrypoint also drops the service's command.
         ...(command === undefined || options.entrypoint !== undefined ? {} : { command }),
         ...options,
         env: { ...container.env, ...options.env },

@@ -112,7 +112,7 @@ function isInAddressPool({ address }: Listener, pool: Cidr | undefined): boolean
   return address !== undefined && pool !== undefined && contains(pool, address);
 }
 
-/** `owners` are the users of the last port that was tried. */
+/** `owners` are the services or programs that use the last port that was tried. */
 function portConflictError(name: string, spec: PortSpec, owners: readonly UsedPort[]): DavitError {
   const { from, to } = spec.published;
   const subject = isSingle(spec) ? `port ${from}/${spec.protocol} is` : `all ports ${from}–${to}/${spec.protocol} are`;

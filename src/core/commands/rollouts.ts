@@ -115,7 +115,10 @@ export function promoteRollout(input: ServiceRef): Command<Service> {
   };
 }
 
-/** Returns the service and the rollout of its current version and its latest forced restart (the `force` counter). */
+/**
+ * Returns the service and its current rollout. Throws `conflict` unless the rollout matches the service's version and
+ * its number of forced restarts (`force`).
+ */
 function findRollout(state: State, verb: string, { ref, ifMatch }: ServiceRef): { service: Service; rollout: Rollout } {
   const service = resolveService(state, ref);
   checkIndex(`${service.name} (${verb} its rollout)`, service, ifMatch);

@@ -206,8 +206,8 @@ export function withoutStop({ stopped: _stopped, ...rest }: Service): Service {
 }
 
 /**
- * Returns the service without the fields that apply only to its last change, such as the user's rollout requests. Also
- * ends a scale-down to zero.
+ * Returns the service without the fields that apply only to its last change, such as the user's rollout requests. If
+ * the service was scaled down while idle, this also scales it up again.
  */
 export function withoutLastChange({
   rolloutRequest: _rolloutRequests,
@@ -236,7 +236,7 @@ export function findServiceForUpdate(state: State, verb: string, { ref, ifMatch 
   return service;
 }
 
-/** Restarts the services that depend on the changed ones with `restart: true`. */
+/** Restarts the services that depend on a changed service, if that dependency has `restart: true`. */
 export function restartDependents(
   state: State,
   changeSet: ChangeSet,

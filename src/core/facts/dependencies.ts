@@ -44,9 +44,9 @@ export function unmetDependency(
 }
 
 /**
- * Whether a task of this version was already placed, or a job run created. If so, the service does not wait again, even
- * if the task's node is gone. A job's `deploymentKey` field identifies the last deployment that started a run, and
- * `force` counts a service's forced restarts.
+ * Whether this version has started: one of its tasks was placed on a node or, for a job, a run was created. The service
+ * then does not wait for its dependencies again, even if the task's node is gone. A job's `deploymentKey` field
+ * identifies the last deployment that started a run, and `force` counts a service's forced restarts.
  */
 function hasVersionStarted(world: World, service: Service, version: ServiceVersion, tasks: readonly Task[]): boolean {
   if (isJobMode(service.mode))

@@ -92,7 +92,11 @@ export function isHealthy(world: World, task: Task): boolean {
   );
 }
 
-/** While failover is suspended, a node that is down never counts as lost, so its tasks' last status stays stored. */
+/**
+ * Whether failover is suspended and the task is on a node that does not respond. Such a node never counts as lost, so
+ * the task's stored status may be outdated. False if the task has terminated, or if its node is still expected to
+ * connect.
+ */
 export function isOnSilentNode(world: World, { id, nodeId }: Task): boolean {
   if (!world.failoverSuspended || nodeId === undefined || world.connecting?.has(nodeId) === true) return false;
   return world.presence.get(nodeId) !== "ready" && !hasTerminated(world.state.taskStatus.get(id));
@@ -164,7 +168,9 @@ export function isCurrent(state: State, service: Service, version: ServiceVersio
   if (task.specVersion === version.version) return true;
   const own = state.serviceVersion.get(versionKey(service.id, task.specVersion));
   if (own?.templateHash !== version.templateHash) return false;
-  // A version that a restore has adopted has the hash of the original, but allows only the nodes that it was found on.
+  // After the coordinator is restored from a backup, a version may be rebuilt from the tasks on the nodes. It has the
+  // original version's hash, but its placement allows only those nodes. So if the task has no node yet, compare the
+  // placement too.
   return task.nodeId !== undefined || deepEqual(own.spec.template.placement, version.spec.template.placement);
 }
 

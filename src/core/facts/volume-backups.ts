@@ -17,10 +17,13 @@ const DAMAGE_PATTERN = /ciphertext verification failed|(invalid|wrong) data retu
 export const DAMAGE_ADVICE =
   "new backups in it can share the damage, because restic does not store the same data twice. Back up to another place (x-davit.backup.repository, or --to) and verify that backup; restic check --read-data lists the damage";
 
-/** Ends the error of an import that has failed after `--delete-previous` took effect. */
+/** The text appended to the error message if an import fails after `--delete-previous` has deleted the old data. */
 export const PREVIOUS_DATA_DELETED = "The previous data was deleted to make space, so the volume is empty";
 
-/** Ends the error of a restore with `--delete-previous`. Any of its attempts may have deleted the data. */
+/**
+ * The text appended to the error message if a restore with `--delete-previous` fails. Any of the restore's attempts may
+ * have deleted the old data.
+ */
 export const PREVIOUS_DATA_WARNING = "If --delete-previous has already deleted the previous data, the volume is empty";
 
 export function isRepositoryDamage(message: string): boolean {

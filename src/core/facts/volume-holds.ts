@@ -14,8 +14,9 @@ export function hasHistory(volume: Volume): boolean {
 }
 
 /**
- * Returns the names of the hosts that may have the only data of a volume that no node has had yet. They joined after the
- * restored backup was made, so the volume may be older than its record.
+ * Returns the names of the hosts that may hold the only copy of a volume's data. This applies only if the volume has no
+ * recorded data on any node. These hosts joined after the backup from which the coordinator was restored, so the volume
+ * may have existed on them without the coordinator knowing.
  */
 export function unknownHostsWithData(state: State, { id }: Volume): readonly string[] {
   const [cluster] = state.cluster.values();

@@ -30,7 +30,10 @@ const JITTER = 1 / 20;
  */
 const LATEST_RENEWAL_FRACTION = 9 / 10;
 
-/** Returns the certificates that routes need, by host name, excluding those supplied by users. */
+/**
+ * Returns the certificates that the ingress routes need, by host name. Routes that name a user-supplied certificate are
+ * left out.
+ */
 export function neededCertificates(state: State): ReadonlyMap<string, RequiredCertificate> {
   const requirements = new Map<string, RequiredCertificate>();
   for (const service of state.service.values()) {

@@ -36,7 +36,7 @@ export type TaskAssignment = {
   readonly container: ContainerSpec;
   /**
    * The image name and pull policy as the user specified them. Set only if davit has added a digest to
-   * `container.image`. Agents do not use it, but store it so that a restored coordinator can recover the specification.
+   * `container.image`. Agents only store this field, so that a restored coordinator can recover the specification.
    */
   readonly resolvedFrom?: Pick<ContainerSpec, "image" | "pullPolicy">;
   readonly resources: ResourceSpec;

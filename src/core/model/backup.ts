@@ -17,8 +17,8 @@ export type BackupManifest = {
   readonly createdAt: string;
   readonly clusterId: string;
   /**
-   * The sequence number (epoch) of the coordinator run that made the backup, and the last revision that it
-   * contains.
+   * `epoch` is the sequence number of the coordinator run that made the backup. `revision` is the last revision of the
+   * state that the backup contains.
    */
   readonly epoch: number;
   readonly revision: number;

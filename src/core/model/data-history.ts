@@ -8,8 +8,9 @@
 const MAX_SUPERSEDED_GENERATIONS = 100;
 
 /**
- * A generation and its predecessors. A new generation begins whenever a volume's tasks switch to other data: at a move,
- * a promotion, an import, a restore or a user's choice.
+ * A generation and its predecessors. A new generation begins whenever a volume's tasks switch to other data. That
+ * happens when the volume is moved, a replica is promoted to primary, data is imported or restored, or a user chooses
+ * one of several copies.
  */
 export type Lineage = {
   readonly generation: string;
@@ -17,7 +18,10 @@ export type Lineage = {
   readonly supersedes: readonly string[];
 };
 
-/** Tasks use `primary` data. A `replica` is a copy that no task has had. `stale` data stays until a user deletes it. */
+/**
+ * Tasks use `primary` data. A `replica` is a copy that no task has used. `stale` data is an outdated copy, which stays
+ * until a user deletes it.
+ */
 export type DataRole = "primary" | "replica" | "stale";
 
 export type DataHistory = {
@@ -63,8 +67,9 @@ export function isNewGeneration(history: DataHistory, assigned: Lineage | undefi
 }
 
 /**
- * Whether a task may use the data, given the lineage that the coordinator assigned. A replica or stale data needs a new
- * generation. So a coordinator that was restored from an old backup cannot start a task on it by mistake.
+ * Whether a task may use the data. Primary data may always be used. A replica or stale data may be used only if the
+ * coordinator has assigned a generation that the history does not contain yet. So a coordinator that was restored from
+ * an old backup cannot start a task on such data by mistake.
  */
 export function mayUseData(history: DataHistory, assigned: Lineage | undefined): boolean {
   return history.role === "primary" || isNewGeneration(history, assigned);

@@ -33,8 +33,8 @@ export type RemovedNode = {
 };
 
 /**
- * A removed volume whose data is not deleted yet. Key: the volume's full name. Until it is deleted, no task on these
- * nodes gets a volume with that name.
+ * A removed volume whose data is not deleted yet. Key: the volume's full name. Until the data is deleted, no task on
+ * the nodes in `targets` gets a volume with that name.
  */
 export type VolumeDeletion = {
   readonly id: string;

@@ -1,6 +1,6 @@
 // Defines images that the cluster stores itself, without a registry. Users refer to an image by name, and a later push
-// may reassign that name. Services use its reference instead, which contains the manifest's digest and so always means
-// the same content. Pure.
+// may give that name to another image. Services use the image's reference instead: a longer name that contains the
+// manifest's digest, and so always means the same content. Pure.
 
 /**
  * The prefix of references to stored images. This host cannot exist (RFC 6761), so no engine ever pulls these images

@@ -197,8 +197,8 @@ export function withKnownPages(route: IngressSpec): IngressSpec {
 }
 
 /**
- * Returns the route's options. Changing them reloads the proxy; a route without options is added and removed without a
- * reload.
+ * Returns the route's options. A change of the options requires a reload of the proxy. Adding or removing a route
+ * without options requires none.
  */
 export function optionsOf(route: IngressSpec): IngressOptions {
   const { host: _host, path: _path, port: _port, tls: _tls, plainHttp: _plain, ...options } = route;

@@ -66,7 +66,10 @@ export type JobState = {
   /** Identifies the schedule from which `nextTickAtMs`, the next scheduled time, was calculated. */
   readonly scheduleKey: string;
   readonly nextTickAtMs?: number;
-  /** Maps each job in this job's `after` list to the number of its last successful run that triggered this job. */
+  /**
+   * Has an entry for each job in this job's `after` list. The value is the number of the listed job's last successful
+   * run that triggered this job.
+   */
   readonly triggeringRuns: Readonly<Record<string, number>>;
 };
 

@@ -12,7 +12,7 @@ export type {
 } from "../../contract/container.ts";
 export { MAX_CONFIG_BYTES } from "../../contract/constants.ts";
 
-/** Starts the name of each volume that an agent creates for a task because its image has a VOLUME instruction. */
+/** The name prefix of the volumes that an agent creates for the VOLUME instructions in a task's image. */
 export const IMAGE_VOLUME_PREFIX = "davit-image-volume.";
 
 /** Size limit for all configs of one stack, because they are sent in one request and stored in one commit. */

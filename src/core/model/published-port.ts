@@ -24,8 +24,8 @@ export function isPublishedBy(port: PublishedPort, spec: PortSpec): boolean {
 }
 
 /**
- * Returns the published ports of a service version. It uses the allocated port if one matches. Otherwise, as after a
- * rollback, it uses the specification's single port.
+ * Returns the published ports of a service version. Each port specification gets the allocated port that matches it. If
+ * none matches, as after a rollback, a specification with a single port gets that port, and one with a range gets none.
  */
 export function publishedPortsOf(
   specs: readonly PortSpec[],

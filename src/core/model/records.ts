@@ -64,7 +64,7 @@ export type Cluster = {
    */
   readonly formerlyDeadNodeIds?: readonly NodeId[];
   readonly uncheckedHosts?: readonly UncheckedHost[];
-  /** The staging volumes that wait for their deletion. */
+  /** Staging volumes (temporary volumes that receive copied data) that still have to be deleted. */
   readonly stagingLeftovers?: readonly StagingLeftover[];
 };
 
@@ -102,8 +102,8 @@ export type Service = {
   /** Set by `davit stop`. The service has no tasks until it is started, restarted, scaled or deployed. */
   readonly stopped?: true;
   /**
-   * Set for the temporary job of `davit run`: the service that it is a copy of, or its own ID if that service is not
-   * deployed. Lists of services leave it out.
+   * Set if this is the temporary job that `davit run` creates as a copy of a service. The value is the ID of that
+   * service, or the job's own ID if that service is not deployed. Lists of services omit such jobs.
    */
   readonly oneOffOf?: ServiceId;
   /** The reason for the last change, shown in updateStatus. */
@@ -265,7 +265,10 @@ export type TaskStatus = {
   readonly state: TaskState;
   readonly stateAtMs: WallMs;
   readonly attempt: number;
-  /** The number of attempts that the host or the engine ended. They do not count as failures. Absent means 0. */
+  /**
+   * The number of attempts that were interrupted by the host or the container engine. They do not count as failures.
+   * Absent means 0.
+   */
   readonly interrupted?: number;
   /** A message that a user can act on. Empty if there is no problem. */
   readonly reason: string;
@@ -387,7 +390,10 @@ export type NodeStatus = {
   readonly networkError?: string;
   /** The node's active problems. Absent if there are none, or if the agent is too old to report them. */
   readonly conditions?: NodeConditions;
-  /** When a condition that the agent reports last ended. Earlier task failures no longer count against the node. */
+  /**
+   * The last time that the node recovered from a condition reported by its agent. Task failures before that time no
+   * longer count against the node.
+   */
   readonly recoveredAtMs?: WallMs;
   /**
    * The agent's mesh check, from which the coordinator derives the `mesh` condition. A peer may be unreachable simply
@@ -410,8 +416,8 @@ export type Volume = VolumeSpec & {
    */
   readonly replica?: { readonly templateName: string; readonly slot: number };
   /**
-   * The stack whose Compose file set the backup settings (`backup`) and replica settings (`copy`), if that stack does
-   * not own the volume.
+   * The stack whose Compose file configured the volume's backups (`backup`) and its replica on another node (`copy`).
+   * Set only if that stack does not own the volume.
    */
   readonly settingsStack?: string;
   /**

@@ -49,9 +49,9 @@ export type MeshNode = {
 
 /**
  * Whether an endpoint is in the load-balancing rotation. `in`: it gets new connections. `waiting`: it gets none,
- * because it is not ready, or because its node is lost and other endpoints are ready. Its own node may still report it
- * as ready. `out`: it is deregistered or has ended, and no node may report it as ready. An `out` endpoint stays a
- * member of its networks until its address is released.
+ * because it is not ready, or because its node is lost and other endpoints are ready. The node that runs a `waiting`
+ * endpoint may still report it as ready. `out`: its task is being stopped or has ended, and no node may report it as
+ * ready. An `out` endpoint stays a member of its networks until its address is released.
  */
 export type EndpointState = "in" | "waiting" | "out";
 

@@ -40,11 +40,14 @@ export type BackupRun = {
   readonly snapshot?: string;
   /** For a restore: the backups to read instead of the volume's own. */
   readonly source?: BackupSource;
-  /** For a restore: the user has agreed that the volume's data is deleted if the node has no space for both. */
+  /**
+   * For a restore: the user has agreed that the volume's current data is deleted if the node has no space for both the
+   * current and the restored data.
+   */
   readonly mayDeletePrevious?: true;
   /**
-   * For a backup: the user has confirmed it, although the volume is new or empty and its snapshots may push the
-   * existing backups out of retention.
+   * For a backup: the user has confirmed the backup although the volume is new or empty. The new snapshots may cause
+   * the retention policy to delete the existing backups.
    */
   readonly isForced?: true;
   /** The number of failed attempts. `message` is the last error, or the reason for waiting. */

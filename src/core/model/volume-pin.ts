@@ -25,8 +25,8 @@ export type VolumePin = {
    */
   readonly hasReplacedData?: true;
   /**
-   * Identifies the version (generation) of the current data. Absent until a node has reported the data, or if davit
-   * 0.2.0 has changed this record since.
+   * Identifies the version (generation) of the current data. Absent until a node has reported the data. Also absent if
+   * davit 0.2.0 has changed this record since that report.
    */
   readonly lineage?: Lineage;
   /**

@@ -14,8 +14,8 @@ export type VolumeTransfer = {
   readonly from?: NodeId;
   readonly to: NodeId;
   /**
-   * Set if the transfer brings back data that an import or a restore replaced: the name of the volume on the node `to`
-   * that holds the old data.
+   * Set if the transfer undoes an import or a restore by bringing back the volume's old data. The value is the name of
+   * the volume that holds the old data. That volume is on the node `to`.
    */
   readonly sourceVolume?: string;
   readonly startedAtMs: number;

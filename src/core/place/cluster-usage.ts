@@ -71,7 +71,10 @@ export class ClusterUsage {
     return this.#serviceIdsByName.get(name);
   }
 
-  /** Returns the services that have required anti-affinity to the named service, even if they have no tasks yet. */
+  /**
+   * Returns the services that have a mandatory anti-affinity rule against the named service, even if they have no tasks
+   * yet.
+   */
   servicesAvoiding(name: string): readonly ServiceId[] {
     this.#antiAffinityByTarget ??= indexAntiAffinity(this.#state);
     return this.#antiAffinityByTarget.get(name) ?? [];
@@ -224,8 +227,8 @@ export class ClusterUsage {
   }
 
   /**
-   * Returns the task on the same node that a prepared task replaces. Until that task has terminated, the two count as
-   * one.
+   * For a prepared task (one that is created but not started yet), returns the task that it replaces, if both are on
+   * the same node. The two count as one until the old task has terminated.
    */
   #predecessorOnSameNode({ onlyPrepare, replaces, nodeId }: Task): Task | undefined {
     const predecessor = onlyPrepare === true ? this.#state.task.get(replaces ?? "") : undefined;

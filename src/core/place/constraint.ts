@@ -17,8 +17,8 @@ type Predicate = (value: string | undefined) => boolean;
 const PREDICATE_CACHE = new WeakMap<Constraint, Predicate>();
 
 /**
- * Whether a node meets a constraint. A missing attribute equals nothing: `!=` and `notin` are true for it, numeric
- * comparisons are false.
+ * Whether a node meets a constraint. If the node lacks the attribute, no value matches: `!=` and `notin` are true, and
+ * numeric comparisons are false.
  */
 export function meetsConstraint(constraint: Constraint, node: Node, status: NodeStatus | undefined): boolean {
   let predicate = PREDICATE_CACHE.get(constraint);

@@ -41,7 +41,8 @@ export type NodeUsage = {
   /** Number of completed tasks by service. They do not count for anti-affinity. */
   readonly completedByService: Map<ServiceId, number>;
   /**
-   * Maps a service name to the services on this node that have required anti-affinity to it, with their task counts.
+   * Maps a service name to the services on this node that have a mandatory anti-affinity rule against that service,
+   * with their task counts.
    */
   readonly excludedBy: Map<string, Map<string, number>>;
   readonly byTemplate: Map<TemplateKey, number>;

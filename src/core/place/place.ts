@@ -92,7 +92,8 @@ export function planPreemption(
   request: PlacementRequest,
 ): Preemption | undefined {
   const { priority = 0, preempt = false } = request.template.placement;
-  // A task that has just failed would probably stop other tasks for nothing.
+  // A task that has just failed may not preempt: it would probably fail again, and the other tasks would have been
+  // stopped in vain.
   if (!preempt || priority === 0 || request.avoid.size > 0) return undefined;
   const context = schedulingContext(world, cluster, nowMs, request);
   const fixedNode = fixedNodeOf(context);

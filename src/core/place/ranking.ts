@@ -1,7 +1,7 @@
 // Ranks the eligible nodes for a task. Scores are compared in order, lower is better, and the node ID breaks ties. Each
-// placement strategy adds its own scores to the common ones. One score penalises nodes that another service needs, if
-// anti-affinity would exclude that service from them and it can run nowhere else. That makes the result independent of
-// the order of placement. Pure.
+// placement strategy adds its own scores to the common ones. One score keeps nodes free for other services: a node
+// ranks lower if another service needs it and anti-affinity forbids that service to share a node with this task. That
+// makes the result independent of the order of placement. Pure.
 
 import type { Service, ServiceVersion } from "../model/records.ts";
 import type { PlacementStrategy } from "../model/service-spec.ts";
@@ -93,9 +93,9 @@ function busyFraction({ metrics: metricsByNode }: World, { node, status }: NodeU
 }
 
 /**
- * Prefers the emptiest node. Tasks with the same template count first, because a rollout replaces the older ones; all
- * tasks of the service count next. Reservations and load are rounded to coarse steps, because small differences do not
- * matter.
+ * Prefers the emptiest node. Nodes are compared first by their number of tasks with the same template, because a
+ * rollout replaces tasks with older templates. The number of all tasks of the service comes next. Reservations and load
+ * are rounded to coarse steps, because small differences do not matter.
  */
 function spread({ world, request, nowMs }: SchedulingContext): readonly Score[] {
   return [
@@ -137,9 +137,9 @@ function flappingScore(nowMs: number): Score {
 }
 
 /**
- * Returns the scores for spread preferences. Each level counts tasks with the same template on the nodes that share
- * this level's value and the values of all outer levels. So racks are balanced within their zone. Nodes without a value
- * form their own group.
+ * Returns one score for each attribute in `spreadOver`, such as zone and then rack. Each score groups the nodes by that
+ * attribute and all earlier ones, and counts the tasks with the same template in the node's group. So racks are
+ * balanced within their zone. Nodes without a value form their own group.
  */
 function spreadScores({ cluster, request }: SchedulingContext): readonly Score[] {
   const { spreadOver } = request.template.placement;
@@ -178,7 +178,10 @@ function groupsOf(
 /** A service that still needs nodes, and the nodes that are feasible for it. */
 export type ConstrainedService = { readonly neededNodeCount: number; readonly feasibleNodes: ReadonlySet<NodeUsage> };
 
-/** Returns the services that still need nodes and have required anti-affinity with this one, in either direction. */
+/**
+ * Returns the services that still need nodes and must not share a node with the task's service. Either service may have
+ * the anti-affinity rule.
+ */
 export function constrainedServices({
   world,
   cluster,

@@ -22,8 +22,8 @@ export type SchedulingContext = {
   readonly request: PlacementRequest;
   readonly pins: readonly PinnedVolume[];
   /**
-   * Pending deletions of data left by removed volumes that had the same names as the task's volumes. They must finish
-   * first.
+   * Pending deletions of old data. That data belonged to earlier volumes with the same names as the task's volumes. The
+   * deletions must finish before the task can use those nodes.
    */
   readonly deletions: readonly VolumeDeletion[];
   /** Volumes that are locked while a transfer puts their data in place. */
@@ -54,8 +54,8 @@ type AffinityRules = {
   readonly affinity: readonly AffinityTerm[];
   readonly antiAffinity: readonly AffinityTerm[];
   /**
-   * The services that have required affinity to each other, including this service. The first of them to be placed may
-   * run alone. Empty if this service is not part of such a cycle.
+   * The services whose mandatory affinity rules form a cycle, including this service. The first of them to be placed
+   * may run alone. Empty if this service is not part of such a cycle.
    */
   readonly mutualServiceIds: readonly ServiceId[];
 };

@@ -1,5 +1,5 @@
-// Checks whether the services that mount some volumes could run on another node once the data is there. The check runs
-// before data moves, so that no service is stopped for a node that cannot run it. Pure.
+// Checks a target node before volumes are moved to it: every service that mounts the volumes must be able to run there.
+// This avoids stopping a service for a move to a node that cannot run it. Pure.
 
 import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Node } from "../model/records.ts";

@@ -1,4 +1,4 @@
-// Gives the planning code for one service access to the rest of the cluster: time, nodes, other services and allocated
+// Lets the code that plans one service read the rest of the cluster: time, nodes, other services and allocated
 // resources. It records which of these were read, so that the planner can skip an up-to-date service until one of them
 // may have changed. Each plan has its own instance.
 
@@ -252,7 +252,10 @@ export class ClusterView {
     return eligibleNodes(this.#world, version, records);
   }
 
-  /** Returns the names of nodes that are not lost and have not applied this routes generation yet. */
+  /**
+   * Returns the names of the nodes that have not applied this generation (version) of the routes yet. Lost nodes are
+   * left out.
+   */
   nodesBehind(generation: number): readonly string[] {
     this.#isClusterWide = true;
     return nodesBehind(this.#world, generation).map(({ name }) => name);

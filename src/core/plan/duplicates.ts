@@ -155,7 +155,8 @@ function resolveAfterNodeReturn(builder: PlanBuilder, { original, replacement }:
     builder.stopGracefully(original, "its replacement has been ready for a minute");
   else if (original.isHealthy) builder.stopGracefully(replacement, `the original is back on ${nodeName}`);
   else if (original.isCompleted) builder.stopGracefully(replacement, `the original on ${nodeName} has completed`);
-  // A second task on the same node gains nothing. If it stayed, each further loss of the node would add one more.
+  // A second task on the same node is useless. If it were kept, the slot would get one more task each time the node is
+  // lost.
   else if (replacement.record.nodeId === original.record.nodeId && !isWorking(replacement))
     builder.stopGracefully(replacement, `the original is back on ${nodeName}`);
 }

@@ -91,8 +91,8 @@ export function isDrainDeadlinePassed(view: ClusterView, task: EvaluatedTask): b
 }
 
 /**
- * Returns the drain deadline of the task's node. A task that fits on no other node stays until then. Without a deadline
- * it stops immediately.
+ * Returns the drain deadline of the task's node. A task that fits on no other node keeps running until the deadline. If
+ * the drain has no deadline, such a task stops immediately.
  */
 export function drainUntilMs(view: ClusterView, { record }: EvaluatedTask): number | undefined {
   const node = view.node(record.nodeId);

@@ -13,8 +13,9 @@ import type { Step } from "./step.ts";
 import { type Wait, waitFields } from "./wait.ts";
 
 /**
- * How long a stop waits for nodes to apply routes without the task. This is longer than a lease, so a node that is
- * still behind by then is lost or broken.
+ * Before a task is stopped, it is removed from the routes. This is the maximum time to wait until all nodes have
+ * applied that change. It is longer than a node's lease, so a node that has not applied the change by then is lost or
+ * broken.
  */
 export const DEREGISTRATION_TIMEOUT_MS = 10_000;
 
@@ -164,7 +165,7 @@ export class PlanBuilder {
   /**
    * Stops a task whose replacement is waiting for it to stop. If no other task is serving, this task stays in the
    * routes until it has stopped. Its connections are then not drained, because a single open connection would delay the
-   * replacement for all clients. A drain time in the Compose file takes precedence.
+   * replacement for all clients. If the Compose file sets a drain time, the task is stopped gracefully instead.
    */
   handOver({ tasks, versionOf }: ServiceSnapshot, task: EvaluatedTask, reason: string): void {
     const { record, status, isOnLostNode } = task;
@@ -194,7 +195,7 @@ export class PlanBuilder {
   }
 
   /**
-   * Second phase of a graceful stop: shuts the task down once all connected nodes have applied routes without it, or
+   * Second phase of a graceful stop: shuts the task down once all connected nodes have removed it from their routes, or
    * after the timeout.
    */
   finishDeregistration(task: EvaluatedTask): void {

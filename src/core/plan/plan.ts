@@ -97,7 +97,7 @@ export function plan(
   return { steps, wakeAtMs: view.wakeAtMs, upToDate };
 }
 
-/** Groups the tasks of services that are not skipped by service, oldest first. */
+/** Groups the tasks by service, oldest first. The tasks of skipped services are left out. */
 function groupTasks(world: World, isSkipped: (id: string) => boolean): ReadonlyMap<string, Task[]> {
   const groups = new Map<string, Task[]>();
   const skippedIds = new Set<string>();

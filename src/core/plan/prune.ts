@@ -1,7 +1,7 @@
 // Removes records that are no longer needed: tasks beyond the history limit, tasks of removed slots and services,
-// unused configs and secret values, and quarantined addresses. An address is reused only after every node, including
-// disconnected ones, has applied routes without it. Otherwise a node that returns with old routes would send
-// connections to the wrong service. Pure.
+// unused configs and secret values, and quarantined addresses (released, but not reusable yet). An address is reused
+// only after every node, including disconnected ones, has removed it from its routes. Otherwise a node that returns
+// with old routes would send connections to the wrong service. Pure.
 
 import { oldestAppliedGeneration } from "../facts/nodes.ts";
 import { hasReleasedResources } from "../facts/tasks.ts";

@@ -223,7 +223,8 @@ function versionFor(snapshot: ServiceSnapshot, predecessor: EvaluatedTask | unde
   const isStored = (version: number | undefined): version is number =>
     version !== undefined && versionOf(version) !== undefined;
   if (taskSet !== undefined) {
-    // A task may already have the new template from before an earlier change. It then does not count as an old task.
+    // The predecessor may belong to an earlier version with the same template as the new version. It then does not
+    // count as an old task.
     if (isStored(previousVersion) && versionOf(previousVersion)?.templateHash !== snapshot.version.templateHash)
       return previousVersion;
     return isStored(rollout.fromVersion) ? rollout.fromVersion : service.version;
@@ -240,7 +241,7 @@ function versionFor(snapshot: ServiceSnapshot, predecessor: EvaluatedTask | unde
 function recentFailures(ended: readonly EvaluatedTask[], version: number): readonly EvaluatedTask[] {
   const isFailure = ({ record, status }: EvaluatedTask): boolean => {
     if (record.specVersion !== version) return false;
-    // A task that exited successfully until it had no attempts left counts as failed.
+    // A task that used up all its attempts counts as failed, even if it exited successfully.
     return status?.state === "failed" || status?.state === "rejected" || status?.state === "complete";
   };
   const lastNonFailureIndex = ended.findLastIndex((task) => !isFailure(task));
@@ -275,8 +276,8 @@ function findConflictingWriter(slot: Slot, task: EvaluatedTask): EvaluatedTask |
 }
 
 /**
- * Returns an outdated task that a stop-first update has not stopped yet because the new task did not fit. The rollout
- * stops it once there is room. A task that must move anyway does not count.
+ * During a stop-first update, returns the slot's outdated task if it has not been stopped yet because the new task
+ * fitted on no node. The rollout stops it once there is room. A task that must move anyway does not count.
  */
 function findOutdatedBlocker(
   view: ClusterView,

@@ -99,8 +99,9 @@ export type Step =
   | { readonly kind: "run"; readonly run: JobRun; readonly reason: string }
   | { readonly kind: "removeRun"; readonly run: JobRun }
   /**
-   * Quarantines addresses that the routes omit from this generation on: those of the ended tasks in `taskIds`, and
-   * those of deleted tasks in `pendingAddresses`.
+   * Quarantines addresses, so that they are not reused yet. `taskIds` lists ended tasks whose addresses are
+   * quarantined, and `pendingAddresses` lists the addresses of deleted tasks. `generation` is the first version of the
+   * routes without these addresses.
    */
   | {
       readonly kind: "quarantineAddresses";

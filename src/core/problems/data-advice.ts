@@ -7,7 +7,10 @@ import { formatSpan } from "../facts/rollouts.ts";
 /** Returns the milliseconds since an ISO 8601 time. */
 export type AgeOf = (time: string) => number;
 
-/** Returns a phrase that begins with "run". `node` is the node to restore or start on, if it is not the user's choice. */
+/**
+ * Returns a phrase that begins with "run". `node` is the node that the suggested `restore` and `forget` commands name.
+ * If it is absent, the choice of node is left to the user.
+ */
 export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeOf, node?: string): string {
   const { name, copy, backup, oldOn = [], lastUsed = [] } = volume;
   const ageOf = (time: string): string => formatSpan(Math.max(0, Math.round(ageMsOf(time) / 1_000)) * 1_000);

@@ -114,7 +114,10 @@ function downProblem(
   };
 }
 
-/** The message of a node with a new host key or a new address has the command that reconnects it. A jump host may be at fault too. */
+/**
+ * Derives a remedy from the node's message. If the node has a new host key or a new address, the message contains the
+ * command that reconnects it. The message may also say that a jump host cannot be reached.
+ */
 function remedyFromMessage(message: string): string | undefined {
   const [command, option] = /davit node update \S+ (--host-key|--address) [^\s;]+/.exec(message) ?? [];
   if (command === undefined)
@@ -156,7 +159,10 @@ function conditionProblems({ conditions = [] }: NodeView): readonly ProblemDetai
   });
 }
 
-/** Returns the rest of the node's message, which starts with the conditions. Those are problems of their own. */
+/**
+ * Returns the node's message without the descriptions of conditions at its start. Conditions are reported as separate
+ * problems.
+ */
 function messageWithoutConditions({ message, conditions = [] }: NodeView): string {
   const descriptions = conditions.map((condition) => `${describeCondition(condition.name, condition)}; `);
   return message.slice(descriptions.join("").length);
@@ -178,8 +184,8 @@ function degradedProblem(node: NodeView): ProblemDetails | undefined {
 const RUNTIME_ERROR_PATTERN = /\b(runc|OCI runtime|shim)\b/;
 
 /**
- * Returns by node ID a task that the node's container runtime could not start, although the same version runs on
- * another node. A node is left out once a later task runs there.
+ * Finds tasks that a node's container runtime could not start, although the same version runs on another node. Returns
+ * one such task per node, keyed by node ID. A node is left out once a later task runs there.
  */
 export function findRuntimeFailures(
   tasks: readonly TaskView[],
@@ -209,8 +215,8 @@ function runtimeProblem({ conditions }: NodeView, rejectedTask: TaskView | undef
 }
 
 /**
- * Warns about low disk space if the node has no `disk` condition. This covers large disks, which reach this threshold
- * first, and agents that are too old to report conditions.
+ * Warns about low disk space if the node's agent has not reported the `disk` condition. That happens in two cases: a
+ * large disk falls below LOW_DISK_FRACTION before the condition is reported, and older agents report no conditions.
  */
 function diskProblem({ measured: metrics, conditions = [] }: NodeView): ProblemDetails | undefined {
   if (conditions.some(({ name }) => name === "disk")) return undefined;

@@ -82,7 +82,10 @@ export type ResticOperations = {
   forgetSnapshots: { input: { readonly keep: Retention }; result: null };
   /** Restores a snapshot into the volume's staging volume. */
   restoreSnapshot: { input: RestoreRequest; result: null };
-  /** Restores a snapshot temporarily, and compares it with the files that have not changed since. */
+  /**
+   * Restores a snapshot to a temporary place, and compares the restored files with the volume's files. Files that have
+   * changed since the snapshot are not compared.
+   */
   verifySnapshot: { input: RestoreRequest; result: VerifyResult };
 };
 
@@ -122,5 +125,8 @@ export type BackupOperations = {
 /** The tag of a snapshot that is incomplete because some files could not be read. */
 export const INCOMPLETE_TAG = "davit-incomplete";
 
-/** Begins the error about a snapshot with another layout. It is found only after the snapshot was restored. */
+/**
+ * The start of the error message for a snapshot that does not have the layout of davit's backups. This error is
+ * detected only after the snapshot has been restored.
+ */
 export const FOREIGN_SNAPSHOT_MESSAGE = "davit did not make backup";

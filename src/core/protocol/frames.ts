@@ -223,8 +223,8 @@ export type ConfigPart = {
 export type ConfigUnavailable = { readonly type: "configUnavailable"; readonly config: string };
 
 /**
- * Requests the images that the stored service versions refer to, which the node must keep. The agent sends this when
- * its disk is nearly full.
+ * Asks which images the node must keep because stored service versions refer to them. The agent sends this when its
+ * disk is nearly full.
  */
 export type KeptImagesRequest = { readonly type: "keptImagesRequest" };
 export type KeptImagesFrame = { readonly type: "keptImages"; readonly images: readonly string[] };

@@ -42,7 +42,7 @@ export type PeerRoute =
     };
 
 /**
- * How an operation accepts its peer. With `direct`, it outputs one byte when the key is authorized, and another when the
- * peer has connected.
+ * How an operation accepts the connection from its peer. With `direct`, the operation outputs one byte when it has
+ * authorized the one-time SSH key, and another when the peer has connected.
  */
 export type PeerListener = { readonly kind: "relay" } | { readonly kind: "direct"; readonly publicKey: string };

@@ -1,5 +1,6 @@
-// Defines the requests with which the coordinator lists a node's volumes, records whether their data is current (its
-// history), and swaps the data of a staging volume into a volume (an activation). Data only.
+// Defines three requests from the coordinator to an agent. The first lists the node's volumes. The second records
+// whether a volume's data is current, in the history that is stored with the data. The third activates new data: it
+// replaces a volume's data with that of a temporary (staging) volume. Data only.
 
 import type { DataHistory, Lineage } from "../model/data-history.ts";
 
@@ -47,8 +48,8 @@ export type ActivateRequest = {
   /** The name of the volume that receives the replaced data. */
   readonly keepAs: string;
   /**
-   * What the coordinator knows about data without a history under this name: it is a replica, other data of this
-   * volume, or unknown. Unknown data is not touched, and the request fails.
+   * Applies if the volume already has data without a history. It says what the coordinator knows about that data: it is
+   * a replica, it is other data of this volume, or it is unknown. Unknown data is not touched, and the request fails.
    */
   readonly existingData: "replica" | "known" | "unknown";
   /** Set if the staging volume may be absent, because the sync found that the volume already equals its source. */

@@ -10,7 +10,10 @@ export type Space = { readonly bytes: number; readonly inodes: number };
 /** A volume, and the staging volume that receives its data on the target node. */
 export type CopyNames = { readonly volume: string; readonly staging: string };
 
-/** A service waits for a final pass, so its programs keep the agent's priority. All others get a low priority. */
+/**
+ * `isFinal` marks the last pass of a copy. A service is waiting for that pass, so the programs that copy the data run
+ * with the agent's process priority. In all other passes they run with a low priority.
+ */
 export type PassOptions = { readonly isFinal?: boolean };
 
 /** With `isReplica`, the staging volume starts as hard links to the volume of the same name on the target node. */
@@ -59,15 +62,18 @@ export type TransferOperations = {
   /** Deletes a staging volume, if it exists. */
   discardStaging: { request: { readonly staging: string }; result: null };
   describeCopy: { request: CopyTarget; result: CopyState };
-  /** Lists the source's files, and selects those that have changed since they were sent to one of the folders. */
+  /**
+   * Lists the source's files, and selects those that have changed since they were sent to the target. `folderIds`
+   * identifies the target's folders that may have received them.
+   */
   scanChanges: { request: CopySource & Pick<CopyState, "folderIds">; result: Changes };
   /** Checks the free space, and creates the staging volume unless it exists. */
   prepareCopy: { request: CopyTarget & { readonly needed: Space }; result: { readonly folderId: string } };
   sendFiles: { request: CopySource & { readonly step: SendStep; readonly peer: PeerRoute }; result: null };
   receiveFiles: { request: CopyNames & PassOptions & { readonly peer: PeerListener }; result: null };
   /**
-   * Saves the file list of the last scan as the contents of that folder. Deletes the saved lists of all folders not in
-   * `keep`.
+   * Saves the file list of the last scan, as a record of what the target folder `folderId` now contains. Deletes the
+   * saved lists of all folders not in `keep`.
    */
   saveListing: { request: CopyNames & { readonly folderId: string; readonly keep: readonly string[] }; result: null };
   /** Deletes the source's saved file lists, so that the next pass sends all files. */
@@ -88,8 +94,9 @@ export type TransferOperations = {
   /** Outputs the volume's files as a tar archive. */
   exportArchive: { request: { readonly volume: string }; result: null };
   /**
-   * Unpacks the input into a new staging volume. With `mayDeletePrevious`, it deletes the volume's files if the disk
-   * has no space for both. It outputs one byte before that, so that the user learns of it even if the upload breaks.
+   * Unpacks the input into a new staging volume. With `mayDeletePrevious`, it deletes the volume's current files if the
+   * disk has no space for both the current and the new files. It outputs one byte before deleting them, so that the
+   * user learns of the deletion even if the upload breaks.
    */
   importArchive: { request: CopyNames & { readonly mayDeletePrevious: boolean }; result: ImportedArchive };
 };

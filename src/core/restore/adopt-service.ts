@@ -152,8 +152,9 @@ function adoptVersion(
 }
 
 /**
- * Handles an image that was pushed to the coordinator after the backup. The name is removed from the older image in the
- * backup, or the next deployment would bring the older code back.
+ * Handles an image that was pushed to the coordinator after the backup was made. In the backup, the image's name still
+ * refers to an older image. This function untags that older image, because the next deployment would otherwise bring
+ * the older code back.
  */
 function untagOlderImages(draft: AdoptionDraft, { name, stack, template }: ServiceSpec): void {
   const { image } = template.container;

@@ -73,8 +73,8 @@ function tasksEndedSinceBackup(
 }
 
 /**
- * Stops the services that were removed after the backup and deployed again under the same name, if the new one runs with
- * volumes. Otherwise both would write to the same data.
+ * Stops a service from the backup if it has since been removed, and a new service with the same name now runs with
+ * volumes. Otherwise both services would write to the same data.
  */
 function stopSupersededServices(draft: AdoptionDraft, backup: State, reportedTasks: readonly FoundTask[]): void {
   const assignments = reportedTasks.map(({ assignment }) => assignment);
@@ -120,8 +120,9 @@ function cancelDeletions(draft: AdoptionDraft, backup: State): void {
 }
 
 /**
- * Turns previews into ordinary stacks. Since the backup, a user may have extended or ended a preview's lifetime, or
- * given its name to another stack. The old expiry would then delete volumes that are still needed.
+ * Turns previews (stacks that are removed at a set time) into ordinary stacks. Since the backup was made, a user may
+ * have extended or ended a preview's lifetime, or given its name to another stack. The old expiry would then delete
+ * volumes that are still needed.
  */
 function cancelExpiries(draft: AdoptionDraft): void {
   for (const stack of previewExpiries(draft.state).keys())
@@ -135,7 +136,8 @@ function cancelExpiries(draft: AdoptionDraft): void {
 }
 
 /**
- * Reports the services whose tasks will start again, because a user may have removed or scaled them after the backup.
+ * Tells the user which services will get new tasks in place of tasks that ended after the backup was made. Those tasks
+ * may have ended on purpose, because the user removed the service or scaled it down.
  */
 function reportEmptySlots(draft: AdoptionDraft, endedTasks: readonly Task[]): void {
   const { state } = draft;

@@ -1,6 +1,6 @@
-// After the coordinator is restored from a backup, blocks new tasks on all volumes until the nodes have reported their
-// data, because any volume may have moved since the backup. Also cancels the volume operations that were in progress at
-// the time of the backup. Pure.
+// Puts all volumes on hold after the coordinator is restored from a backup, because any volume may have moved since the
+// backup. No new task may use a volume until the nodes have reported their data. Also cancels the volume operations
+// that were in progress at the time of the backup. Pure.
 
 import { clusterOf } from "../facts/nodes.ts";
 import type { Change } from "../model/records.ts";

@@ -120,7 +120,8 @@ function policyRulesOf(state: State, policy: readonly AllowedCaller[]): readonly
   const oneOffs = [...state.service.values()].filter(({ oneOffOf }) => oneOffOf !== undefined);
   return policy.flatMap(({ from, ports }) => {
     const id = byName.get(from);
-    // The one-off of a service that is not deployed refers to itself, so only its name shows the service.
+    // `davit run` creates a temporary copy of a service, and `oneOffOf` is the ID of the original. If the original is
+    // not deployed, `oneOffOf` is the copy's own ID, so the original is identified by the copy's name.
     const oneOffIds = oneOffs
       .filter((one) => (one.oneOffOf === one.id ? one.name.replace(/-run-\w+$/, "") === from : one.oneOffOf === id))
       .map((oneOff) => oneOff.id);

@@ -11,7 +11,9 @@ import type { DataCopy } from "./inventory.ts";
 export type Choice =
   /** The pin needs no new generation. */
   | { readonly kind: "unchanged" }
-  /** The data on this node is current. It starts a generation that supersedes all reported ones. */
+  /**
+   * The data on this node is current. It gets a new generation that supersedes all generations that the nodes reported.
+   */
   | { readonly kind: "use"; readonly nodeId: NodeId }
   /** Several copies may have writes that the others lack. */
   | { readonly kind: "diverged"; readonly nodeIds: readonly NodeId[] }

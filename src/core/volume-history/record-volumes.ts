@@ -1,5 +1,6 @@
-// Creates records for data that nodes report and the coordinator does not know: volumes that are newer than a restored
-// backup, and old data that a node kept when a volume's data was replaced. Pure.
+// Creates records for two kinds of data that nodes report but the coordinator does not know. One is a volume that was
+// created after the backup from which the coordinator was restored. The other is the old data that a node kept when a
+// volume's data was replaced. Pure.
 
 import { recordReplacedData } from "../commands/volumes/replaced-data.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
@@ -38,7 +39,8 @@ export function recordUnknownVolumes(review: Review, nodes: readonly Node[]): re
     const isOwn = history !== undefined || labels["davit.cluster"] === clusterOf(state).id;
     const isKnown = volumesByName.has(name) || state.volumeDeletion.has(name) || parseStagingName(name) !== undefined;
     if (!isOwn || isKnown || isMounted === true || isReplacedData(stored)) continue;
-    // An image's volume belongs to one task. With a record, it would count as unused and could be pruned.
+    // A volume that was created for an image's VOLUME instruction belongs to one task. If it had a record, it would
+    // count as unused and could be pruned.
     if (name.startsWith(IMAGE_VOLUME_PREFIX)) continue;
     const [, templateName, slot] = PER_REPLICA_NAME.exec(name) ?? [];
     const template =
@@ -60,7 +62,8 @@ export function recordReplacedVolumes({ state, inventories, changeSet, nowMs, ne
   const volumesByName = new Map([...state.volume.values()].map((volume) => [volume.name, volume]));
   const recordedNames = new Set<string>();
   for (const [nodeId, inventory] of inventories) {
-    // A transfer records the data that it replaces when it completes.
+    // Skip the target node of a running transfer. When the transfer completes, it creates the record for the replaced
+    // data itself.
     if ([...state.volumeTransfer.values()].some(({ to }) => to === nodeId)) continue;
     for (const stored of inventory?.values() ?? []) {
       const { name, history } = stored;

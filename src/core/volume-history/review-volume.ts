@@ -43,7 +43,8 @@ export function reviewVolume(review: Review, volume: Volume, isAfterRestore: boo
   const unknownHosts = unknownHostsWithData(state, volume);
   let next = pin;
   if (isMountedGlobally(state, volume)) next = withoutConflict(pin);
-  // The conflict outlasts the host's return, so that the volume waits until the host's data has been compared.
+  // A host that joined after the backup may have this volume's data. Record that as a conflict, which remains when the
+  // host is added again. So the volume stays blocked until the host's data has been compared.
   else if (!isPinSuspect && unknownHosts.length > 0)
     next = applyChoice(review, volume, pin, copies, { kind: "missing", nodes: unknownHosts });
   else if (isPinSuspect) next = afterRestore(review, volume, pin, copies);
@@ -93,8 +94,8 @@ function afterRestore(review: Review, volume: Volume, pin: VolumePin, allCopies:
     ({ id, confirmedDeadAtMs }) => confirmedDeadAtMs === undefined && !inventories.has(id),
   );
   if (isAwaitingAnswer) return pin;
-  // Do not call the data of a silent node stale: it may be newer than the pin says. It is classified when the node
-  // answers.
+  // The data on a node that has not answered must not be marked as stale, because it may be newer than the pin says. It
+  // is classified when the node answers.
   const answeredStaleNodeIds = (pin.staleNodeIds ?? []).filter(
     (nodeId) => inventories.has(nodeId) || !state.node.has(nodeId),
   );

@@ -1,4 +1,5 @@
-// Loads the components that need a library on demand, so that the initial bundle stays small.
+// Loads some components only when they are first shown. Each of them needs a library, which would make the initial
+// bundle larger.
 
 import { lazy } from "./components.tsx";
 

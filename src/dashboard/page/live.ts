@@ -27,7 +27,7 @@ export const clusterStore = new Store<Cluster | undefined>(undefined);
 export const usageStore = new Store<UsageView | undefined>(undefined);
 /** The coordinator's version. It is set on each new connection, which makes the hooks below reload their data. */
 export const versionStore = new Store<VersionView | undefined>(undefined);
-/** The connection error while the cluster state is out of date. */
+/** The error that broke the connection. While it is set, the dashboard's copy of the cluster state is out of date. */
 export const connectionErrorStore = new Store<Failure | undefined>(undefined);
 
 let clockOffsetMs = 0;
@@ -91,8 +91,8 @@ function pause(delayMs: number): Promise<void> {
 export type QueryState<Value> = { readonly value?: Value; readonly failure?: Failure };
 
 /**
- * Fetches a route, and fetches it again when `refreshKey` changes or after a reconnect. Requests run one at a time, so
- * that a slow connection still shows responses.
+ * Fetches a route, and fetches it again when `refreshKey` changes or after a reconnect. Requests run one at a time, and
+ * each response is shown. So the page still updates when refreshes come faster than responses.
  */
 export function useQuery<R extends RequestRoute>(
   route: R,

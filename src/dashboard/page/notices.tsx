@@ -75,7 +75,8 @@ function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readon
   const hasCause = kind === "service_degraded" || kind === "job_blocked";
   const task = hasCause ? cluster.tasks.get(problem.taskId ?? "") : undefined;
   const remedies = hasCause ? REMEDIES[problem.cause] : [];
-  // Prefer the task's reason, because it still shows the last failure while the next attempt starts.
+  // Prefer the task's `reason` to the problem's. The task's text still describes the last failure while the next
+  // attempt is starting.
   const reason = task?.reason || problem.reason;
   const service = task && cluster.services.get(task.serviceId);
   return (

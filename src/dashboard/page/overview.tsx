@@ -24,7 +24,7 @@ import {
 } from "./components.tsx";
 
 const INITIAL_CARD_COUNT = 120;
-/** How long a card mentions the service's last update. */
+/** A service's card mentions its last update for this long after the update has completed. */
 const RECENT_UPDATE_MS = 3_600_000;
 
 export function Overview({ cluster }: PageProps): VNode {

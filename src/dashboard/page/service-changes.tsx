@@ -121,8 +121,9 @@ export function rollBack({ id: ref, name, version }: ServiceView, to: number): C
 }
 
 /**
- * Returns a rollback to the previous version. Returns undefined during an update, which has its own rollback button,
- * and after a rollback, when the previous version is the abandoned one.
+ * Returns the action that rolls back to the previous version. Returns undefined during an update, because the update
+ * has its own rollback button. Also returns undefined after a rollback, because the previous version is then the one
+ * that the rollback abandoned.
  */
 export function undoUpdate(service: ServiceView): Change | undefined {
   const { version, previousVersion = version } = service;

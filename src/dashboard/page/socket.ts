@@ -20,7 +20,8 @@ let lastId = 0;
 let socket: WebSocket | undefined;
 
 /**
- * Exchanges the code of a login link for a session key. If the code was already used, an existing session stays valid.
+ * Exchanges the one-time code in a login link for a session key. If the code was already used, the browser keeps any
+ * session key that it has.
  */
 export async function logIn(code: string): Promise<void> {
   const response = await fetch("/session/login", { method: "POST", body: code }).catch(() => undefined);

@@ -182,9 +182,9 @@ function isPublicJwk(text: string): boolean {
 const START_SCRIPT = withVariables(startAgentScript, { AGENT_BINARY, UNIT });
 
 /**
- * Enables the agent's unit and starts it. Restarts it if its binary or files changed. Resolves when the agent reports
- * that it is ready. With `isInsideAgent`, a restart would kill the shell, so the script runs detached and the function
- * resolves before the restart.
+ * Enables and starts the agent's systemd unit. Restarts the agent if its binary or files changed. Resolves when the
+ * agent reports that it is ready. `isInsideAgent` means that the shell runs inside the agent, so a restart would kill
+ * it. In that case the script runs detached, and the function resolves before the restart.
  */
 export async function ensureRunning(
   shell: HostCommands,

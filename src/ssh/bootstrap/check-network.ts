@@ -54,8 +54,8 @@ function checkMeshPort(facts: HostFacts, { mesh }: PreflightContext): readonly F
 }
 
 /**
- * Checks that no program on the host uses a published port, as a deploy does. Hosts that are already nodes are skipped,
- * because their services use these ports.
+ * Checks that no program on the host uses a port that a service publishes. A deploy makes the same check. A host that
+ * is already a node is skipped, because the cluster's own services use these ports there.
  */
 function checkPublishedPorts(facts: HostFacts, { published }: PreflightContext): readonly Finding[] {
   if (facts.installed.node !== "") return [];

@@ -38,8 +38,8 @@ export function planEngine(facts: HostFacts): EnginePlan {
 }
 
 /**
- * Returns the apt packages for Docker. apt runs without recommended packages, so this lists the necessary ones: CA
- * certificates for pulling images, and the AppArmor parser if AppArmor is enabled.
+ * Returns the apt packages for Docker. davit tells apt to skip recommended packages, so this list includes the ones
+ * that Docker needs: CA certificates for pulling images, and the AppArmor parser if AppArmor is enabled.
  */
 function aptPackages(facts: HostFacts): readonly string[] {
   const client = facts.os.id === "debian" && Number.parseInt(facts.os.version, 10) >= 13 ? ["docker-cli"] : [];

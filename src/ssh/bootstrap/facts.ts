@@ -3,7 +3,10 @@
 
 import { DavitError } from "../../core/model/errors.ts";
 
-/** The maximum error of the host's time. The script prints whole seconds, so half a second is added to that value. */
+/**
+ * The maximum error in the reading of the host's clock. The script prints the time in whole seconds, so the parser adds
+ * half a second to the printed time.
+ */
 export const CLOCK_ERROR_MS = 500;
 
 export type FeatureSupport = "yes" | "no" | "unknown";

@@ -50,7 +50,10 @@ export type JoinInput = {
   readonly meshHost?: string;
   /** The names of the cluster's nodes, by ID. */
   readonly members: ReadonlyMap<string, string>;
-  /** The IDs of the nodes that were connected when the join began, and a check that such a connection is still alive. */
+  /**
+   * `ids` lists the nodes that were connected when the join began. `isAlive` checks whether the connection to one of
+   * them still works.
+   */
   readonly connected?: { readonly ids: ReadonlySet<string>; readonly isAlive: (id: string) => Promise<boolean> };
   /** Called after the login, with the host key that the user has accepted. */
   readonly onHostKey?: (hostKey: string) => void;
@@ -205,8 +208,9 @@ function preflightStep(
 }
 
 /**
- * Throws unless the host really is a clone, which means that the original node is still connected. A node that has just
- * rebooted looks like a clone until its old connection times out, and must not be given a new identity.
+ * Confirms that the host is a clone of a node, and throws otherwise. The host has that node's identity, so it is a
+ * clone only if the connection to the original node still works. A node that has just rebooted also looks like a clone
+ * until its old connection times out, but it must not get a new identity.
  */
 async function confirmClone({ connected, request }: JoinInput, facts: HostFacts): Promise<void> {
   const node = parseNodeFile(facts.installed.node);

@@ -1,6 +1,6 @@
-// Join step: removes the agent, containers and network of an earlier cluster membership from a host. They remain if a
-// node was removed while its host was offline. Old containers would run next to the new ones, and the preflight checks
-// would mistake the leftovers for unrelated software. Volumes are kept.
+// Join step: removes what is left on a host from an earlier cluster membership: the agent, containers and network. Such
+// leftovers exist if a node was removed while its host was offline. Without this step, old containers would run next to
+// the new ones, and the preflight checks would mistake the leftovers for unrelated software. Volumes are kept.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostShell } from "../../ports/host-shell.ts";
@@ -31,7 +31,8 @@ export type Membership = {
 export function formerIdOf({ installed }: HostFacts, { clusterId, removed }: Membership): string | undefined {
   const node = parseNodeFile(installed.node);
   if (node === undefined || node.clusterId !== clusterId) return undefined;
-  // An interrupted join has already written a new `nodeId` and kept the previous one as `formerId`.
+  // Check `formerId` too. If an earlier join was interrupted, it may have written a new `nodeId` and moved the old one
+  // to `formerId`.
   return [node.nodeId, node.formerId].find((id) => id !== undefined && removed?.has(id) === true);
 }
 

@@ -1,5 +1,6 @@
-// Join step: chooses the address that is stored for a host that the user named as localhost. Other nodes, and a
-// coordinator that is restored on another machine, would reach themselves at a loopback address.
+// Join step: chooses the address to store for a host that the user entered as localhost. A loopback address works only
+// on that host. Other nodes would connect to themselves, and so would a coordinator that is restored on another
+// machine.
 
 import type { HostFacts } from "./facts.ts";
 import { DAVIT_INTERFACES } from "./leftovers.ts";

@@ -1,5 +1,5 @@
-// Defines the agent's systemd unit, and a drop-in that makes login sessions stop after the agent during a host
-// shutdown.
+// Defines the agent's systemd unit, and a drop-in for login sessions. During a host shutdown, the drop-in keeps the
+// sessions open until the agent has stopped.
 
 import { AGENT_BINARY, RUNTIME_DIR, STATE_DIR, UNIT, USER } from "../paths.ts";
 
@@ -45,8 +45,8 @@ WantedBy=multi-user.target
 `;
 
 /**
- * Makes login sessions stop after the agent during a host shutdown. The coordinator's connection runs in such a session
- * and is needed to move tasks away.
+ * Keeps login sessions open during a host shutdown until the agent has stopped. The coordinator's SSH connection runs
+ * in such a session, and it is needed to move the node's tasks to other nodes.
  */
 export const SESSIONS_DROP_IN = `# Written by davit.
 [Unit]

@@ -77,8 +77,8 @@ export function verifyHostKey(entries: readonly KnownHost[], address: SshAddress
   const trusted = matching.filter((entry) => entry.marker === undefined);
   if (trusted.some((entry) => entry.key === key)) return { kind: "known" };
   if (trusted.length === 0) {
-    // Like ssh, also accept a key that is listed for the host without a port. A different key in that entry is not a
-    // mismatch.
+    // Like ssh, also accept a key from an entry that names the host without a port. If that entry has a different key,
+    // the result is `unknown`, not `changed`.
     const isKnown = address.port !== DEFAULT_PORT && verifyHostKey(entries, withoutPort(address), key).kind === "known";
     return { kind: isKnown ? "known" : "unknown" };
   }

@@ -49,7 +49,10 @@ export async function volumeSizes(shell: HostCommands, names: readonly string[])
 export type DeletionRequest = {
   readonly volume: string;
   readonly clusterId: string;
-  /** True if a task has used the volume on this host. Otherwise it is deleted only if this cluster created it. */
+  /**
+   * True if a task has used the volume on this host. If it is false, the volume is deleted only if this cluster created
+   * it.
+   */
   readonly wasUsed: boolean;
 };
 

@@ -4,8 +4,8 @@
 const MASQUERADE = "com.docker.network.bridge.enable_ip_masquerade";
 const GATEWAY_MODE = "com.docker.network.bridge.gateway_mode_ipv4";
 /**
- * The first major version of Docker that drops packets to containers from other interfaces, unless the gateway mode
- * allows them.
+ * From this major version on, Docker drops packets for containers if they arrive on an interface other than the bridge.
+ * The bridge's gateway mode can allow such packets.
  */
 const FIRST_FILTERING_MAJOR = 28;
 

@@ -1,6 +1,6 @@
 // Detects a containerd that hangs or stays stopped. Docker then still answers pings, but cannot start or stop
-// containers and does not notice when they exit. If containerd's socket is unknown or unusable for another reason, the
-// check passes, because falsely reporting an outage would move the node's tasks to other nodes.
+// containers and does not notice when they exit. The check passes if the path of containerd's socket is unknown, or if
+// the connection fails for any other reason. A false report of an outage would move the node's tasks to other nodes.
 
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";

@@ -90,8 +90,8 @@ function hostConfig(request: ContainerRequest, configs: ConfigPaths): Readonly<R
 }
 
 /**
- * Returns the body of POST /containers/{id}/update. Without a swap limit, a container may use as much swap as memory.
- * That is also the default when it is created.
+ * Returns the body of POST /containers/{id}/update. If no swap limit is given, the container's swap is limited to the
+ * same amount as its memory. Docker uses the same default when it creates a container.
  */
 export function renderUpdateBody(
   { limits, reservations }: ResourceSpec,

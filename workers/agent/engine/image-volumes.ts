@@ -1,6 +1,6 @@
-// Handles the paths that an image declares with VOLUME and at which a task mounts nothing. Docker would create an
-// anonymous volume for each container. davit creates one named volume for each task instead, so that the data survives
-// restarts and users can find it. Only empty ones are removed.
+// Provides volumes for the paths that an image declares with VOLUME, if the task mounts nothing there. Docker would
+// create an anonymous volume for each container. davit instead creates a named volume for each task and path, so that
+// the data survives restarts and users can find it. davit removes these volumes only if they are empty.
 
 import { readdir } from "node:fs/promises";
 import { posix } from "node:path";
@@ -31,7 +31,10 @@ export function imageVolumesOf({ task, labels }: ContainerRequest, paths: readon
     });
 }
 
-/** Returns the names of a container's image volumes that hold no files. Earlier agents left them anonymous. */
+/**
+ * Returns the names of a container's volumes for VOLUME paths, if they are empty. Anonymous volumes count too, because
+ * older versions of the agent did not name these volumes.
+ */
 export async function emptyImageVolumes({ Mounts }: InspectJson): Promise<readonly string[]> {
   const names: string[] = [];
   for (const { Name = "", Source } of Mounts ?? []) {

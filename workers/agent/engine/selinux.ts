@@ -1,5 +1,6 @@
-// Labels the files that davit mounts into containers, so that SELinux lets containers read them. Docker can do that
-// only for mounts in its older `Binds` form, which would also create an empty folder in place of a missing secret.
+// Sets SELinux labels on the files that davit mounts into containers, so that the containers may read them. Docker can
+// set these labels itself, but only for mounts in its older `Binds` form. With that form, Docker would also create an
+// empty folder if a secret's file is missing.
 
 import { existsSync } from "node:fs";
 import { type ConfigPaths, EngineError } from "../../../src/ports/container-engine.ts";

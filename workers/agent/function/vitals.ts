@@ -6,8 +6,8 @@ export type WatchdogInput = WatchdogLimits & { readonly memory: SharedArrayBuffe
 export type Caller = { readonly address: string; readonly port: number };
 
 /**
- * The shared memory starts with one cell per TCP port. The cell for a waiting client's source port holds that client's
- * IPv4 address.
+ * The shared memory starts with one cell for each TCP port number. While a client waits for a response, its IPv4
+ * address is stored in the cell for its source port.
  */
 const PORT_CELLS = 65_536;
 const HEARTBEAT_CELL = PORT_CELLS;

@@ -1,5 +1,6 @@
-// Checks the node's disk, memory, ingress and mesh at intervals, and provides the results as part of the node's facts.
-// The condition `engine` comes from tasks/engine-outage.ts.
+// Checks the node's disk, memory, ingress and mesh at intervals. A fault that it finds is called a condition. The
+// results become part of the facts that the node reports to the coordinator. The condition `engine` is not checked
+// here: it comes from tasks/engine-outage.ts.
 
 import { type ConditionState, observeCondition } from "../../../src/core/model/condition-state.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
@@ -46,7 +47,8 @@ export class ConditionMonitor {
 
   start(): void {
     this.#timer = this.#context.clock.after(CHECK_INTERVAL_MS, () => this.start());
-    // During a shutdown of the host, systemd stops the ingress proxy and refuses to start it.
+    // Skip the checks while the host shuts down, because systemd then stops the ingress proxy and refuses to start it
+    // again.
     if (this.#context.isShuttingDown()) return;
     const facts = this.#check();
     if (JSON.stringify(facts) === JSON.stringify(this.#facts)) return;

@@ -72,8 +72,8 @@ export function readListenersOfProcess(pid: number): readonly ListeningSocket[] 
 }
 
 /**
- * Reads only the start of a table. The kernel lists listening sockets before connections, so this is just as fast for a
- * busy container.
+ * Reads only the start of a table, so the read stays fast even for a container with many connections. The start is
+ * enough, because the kernel lists listening sockets before connections.
  */
 function readTableHead(path: string): string {
   const bytes = Buffer.allocUnsafe(TABLE_HEAD_BYTES);

@@ -8,10 +8,16 @@ import { type HostCommand, mustRun } from "../network/run-command.ts";
 /** The file name of each drop-in. It must match the name in src/ssh/paths.ts, which `node rm` uses to delete them. */
 const PRIORITY_FILE = "10-davit-priority.conf";
 
-/** A container has the weight 100. Volume backups and copies leave the agent's unit: see volumes/low-priority.ts. */
+/**
+ * For comparison, a container has the weight 100. Volume backups and copies do not get these weights, because they run
+ * outside the agent's systemd unit (see volumes/low-priority.ts).
+ */
 const WEIGHTS = "CPUWeight=500\nIOWeight=500";
 
-/** Returns the drop-in's settings for each unit. `userId` belongs to the user as whom the coordinator logs in. */
+/**
+ * Returns the drop-in's settings for each unit. `userId` is the numeric ID of the user `davit`, which the coordinator
+ * uses to log in.
+ */
 function prioritySettings(userId: string): Readonly<Record<string, string>> {
   const sshServer = `[Service]\n${WEIGHTS}\nMemoryLow=16M`;
   return {

@@ -17,7 +17,10 @@ const LOW_FRACTION = 0.05;
 const MIN_DISK_BYTES = 2 * 1024 ** 3;
 const MIN_INODES = 20_000;
 const MIN_MEMORY_BYTES = 100 * 1024 ** 2;
-/** An active condition ends only above a higher limit, so that it does not flap around the limit. */
+/**
+ * Once a resource is low, the threshold for its free amount is multiplied by this factor until it recovers. This keeps
+ * the result from flapping when the free amount is near the threshold.
+ */
 const RECOVERY_FACTOR = 1.5;
 
 /** A total of 0 means that there is no limit, as with inodes on Btrfs. */

@@ -16,7 +16,9 @@ import { functionAssignmentOf } from "./logs.ts";
 
 export const UPGRADE_RESPONSE = `HTTP/1.1 101 Switching Protocols\r\nconnection: Upgrade\r\nupgrade: ${EXEC_PROTOCOL}\r\n\r\n`;
 
-/** Above this much input that the command has not read yet, the agent stops reading from the connection. */
+/**
+ * The limit for input that the command has not read yet. Above this limit, the agent stops reading from the connection.
+ */
 const MAX_UNWRITTEN_BYTES = 1024 * 1024;
 
 /**

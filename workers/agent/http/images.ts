@@ -11,8 +11,8 @@ import { registryOf, repositoryPathOf } from "../engine/image-reference.ts";
 import type { BulkContext } from "./context.ts";
 
 /**
- * Timeout without new data. After it, the coordinator counts as disconnected, and the image is requested from other
- * nodes.
+ * How long an image upload may go without new data. After this time, the agent assumes that the coordinator has
+ * disconnected, and requests the image from other nodes.
  */
 const IDLE_TIMEOUT_MS = 30_000;
 

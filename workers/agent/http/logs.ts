@@ -1,6 +1,6 @@
 // Streams a task's logs as JSON lines {stream, at, text, attempt}. Each restart of a task is a new attempt with its own
-// container. Sends the requested attempt, or by default the newest. With `follow`, the default also includes all later
-// attempts.
+// container. The request can name one attempt. Otherwise the logs of the newest attempt are sent, and with `follow`
+// also those of all later attempts.
 
 import type { ServerResponse } from "node:http";
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";

@@ -50,7 +50,10 @@ export async function resolveDigest(
   return { reason };
 }
 
-/** Replaces the runtime's text for a refused connection, which asks about "the computer" without naming it. */
+/**
+ * Returns the reason for a failed request. Bun's message for a refused connection is replaced, because it mentions "the
+ * computer" and does not say which one.
+ */
 function describeFailure(error: unknown): string {
   const reason = reasonOf(error);
   return reason.includes("Unable to connect") ? "the node cannot connect to it" : reason;
@@ -112,7 +115,10 @@ async function requestDigest(
   return digest;
 }
 
-/** Answers a challenge as in https://distribution.github.io/distribution/spec/auth/token/. Returns the header's value. */
+/**
+ * Returns the Authorization header that answers a registry's authentication challenge. See
+ * https://distribution.github.io/distribution/spec/auth/token/.
+ */
 async function authorize(
   send: Send,
   { isInsecure }: Endpoint,

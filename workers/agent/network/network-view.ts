@@ -18,8 +18,8 @@ import type { NodeAssignment, TaskAssignment } from "../../../src/core/model/ass
 import type { NetworkView } from "../../../src/ports/node-network.ts";
 
 /**
- * Returns undefined until the node has both its assignments and its routes, and the routes list it in the mesh. A
- * challenge section's `answers` are the responses to ACME challenges.
+ * Builds the view. Returns undefined while the node lacks its assignments or its routes, or while the routes do not
+ * list it as a member of the mesh. A challenge section's `answers` are the responses to ACME challenges.
  */
 export function networkView(
   node: NodeAssignment | undefined,

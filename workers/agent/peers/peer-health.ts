@@ -1,7 +1,7 @@
-// Tracks each peer's last report of its ready tasks, and probe results for the endpoints of silent peers (peers that
-// have stopped reporting). From these it derives whether an endpoint is ready. It can override the readiness in the
-// coordinator's network configuration (the routes), but never adds an endpoint. Does no I/O; times are milliseconds
-// since this node's boot.
+// Decides whether the endpoints on other nodes are ready. Each peer reports its ready tasks, and the last report is
+// kept here. If a peer stops reporting (is silent), its endpoints are probed, and those results are kept too. Reports
+// and probes can override the readiness in the coordinator's network configuration (the routes), but never add an
+// endpoint. Does no I/O; times are milliseconds since this node's boot.
 
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { Endpoint, EndpointState } from "../../../src/core/model/routes.ts";

@@ -1,7 +1,7 @@
-// Exchanges task readiness directly with the other agents, in addition to the coordinator's network configuration (the
-// routes). It receives and sends reports, and probes the endpoints of silent peers, which have stopped reporting. From
-// these it derives each endpoint's state: "in" (ready), "waiting" (not ready) or "out" (draining). An endpoint's
-// `standing` field is its state according to the routes.
+// Exchanges task readiness directly with the other agents. This supplements the readiness in the coordinator's network
+// configuration (the routes). The agent sends and receives reports. If a peer stops reporting (is silent), the agent
+// probes that peer's endpoints. Reports and probes determine each endpoint's state: "in" (ready), "waiting" (not ready)
+// or "out" (draining). An endpoint's `standing` field is its state according to the routes.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";

@@ -7,10 +7,11 @@ import { firstRun, isEnded, nextAttempt } from "./transitions.ts";
 import { attemptOf, type PlanInput, type ObservedContainer, type TaskRun } from "./types.ts";
 
 /**
- * Returns the run record, normally by adopting the task's newest container. If the coordinator's status is further
- * ahead, the record continues from that status instead. Otherwise a new attempt 1 would look outdated, and its results
- * would be ignored. If the coordinator has recorded the end of an attempt, that result is kept too: a second inspection
- * could differ, and the task's resources may already be reassigned.
+ * Returns the run record, normally by adopting the task's newest container. If the coordinator knows of a later attempt
+ * (one run of the container), the record continues from the coordinator's status instead. Starting again at attempt 1
+ * would look outdated, and the results would be ignored. The coordinator's status is also kept if it says that the
+ * container's attempt has ended. Inspecting the container again could give a different result, and the task's resources
+ * may already be reassigned.
  */
 export function initialRun(input: PlanInput, taskId: TaskId, containers: readonly ObservedContainer[]): TaskRun {
   const newestContainer = containers.toSorted((a, b) => attemptOf(b) - attemptOf(a))[0];
@@ -32,8 +33,8 @@ export function initialRun(input: PlanInput, taskId: TaskId, containers: readonl
 }
 
 /**
- * Restores a run record from the coordinator's status. `exhausted` means that the task is not restarted. Otherwise the
- * status does not say when the next attempt is due, so it starts now.
+ * Restores a run record from the coordinator's status. If the attempt has ended, the next one starts now, because the
+ * status does not say when it is due. No attempt follows if the status is marked `exhausted`.
  */
 function fromKnownStatus(knownStatus: TaskStatus, newRun: TaskRun, { bootId, nowMs }: PlanInput): TaskRun {
   const run = { ...newRun, status: knownStatus };

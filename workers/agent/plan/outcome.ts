@@ -87,8 +87,8 @@ function pullFailureReason(image: string, outcome: Extract<Outcome, { ok: false 
 }
 
 /**
- * Prefixes the reason if the disk is full. Docker mentions that only at the end of a long message, which the CLI's
- * tables truncate.
+ * If the reason mentions a full disk, repeats that at the start. Docker mentions it only at the end of a long message,
+ * which the CLI's tables truncate.
  */
 function withFullDiskFirst(reason: string): string {
   return /no space left on device/i.test(reason) ? `the node's disk is full: ${reason}` : reason;

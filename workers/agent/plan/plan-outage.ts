@@ -51,7 +51,10 @@ function applyHealthVerdict(run: TaskRun, verdict: HealthVerdict | undefined): T
   return { ...run, status: { ...withoutOutage(run).status, healthy: true } };
 }
 
-/** `healthy` is removed instead of set to false, so that a Docker outage does not count as a rollout failure. */
+/**
+ * Records that the task has exited or become unhealthy during the outage. The status field `healthy` is removed rather
+ * than set to false, so that a Docker outage does not count as a rollout failure.
+ */
 function markDown(run: TaskRun, outage: NonNullable<TaskStatus["outage"]>, reason: string): TaskRun {
   if (run.status.outage === outage) return run;
   const { healthy: _, ...status } = run.status;

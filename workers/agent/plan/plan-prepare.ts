@@ -41,7 +41,7 @@ export function planPrepare(input: PlanInput, assignment: TaskAssignment, run: T
     ...[...assignment.container.mounts.flatMap(configsOf), ...secretsOf(assignment.container)].map((config) =>
       prepareConfig(input, config, run),
     ),
-    // Ports are checked only when the task may start. Until then, the task that it replaces uses them.
+    // Ports are checked only once this task may start. Until then, its predecessor still uses those ports.
     ...(mayStartNow(input, assignment) ? [preparePorts(input, assignment)] : []),
   ];
   const rejection = results.find((result) => result.kind === "rejected");

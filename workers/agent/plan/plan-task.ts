@@ -170,7 +170,8 @@ function planRunning(
         operations:
           oldContainer === undefined ? [] : [remove(taskId, oldContainer, "only the last ended attempt is kept")],
         settled: true,
-        // A shutdown ends the attempts but leaves their time, and a restored coordinator may ask for the task again.
+        // A shutdown sets `exhausted` (no further attempt) but keeps `retryAtMs`. A coordinator that was restored from
+        // a backup may later ask for the task to run again, and that old time must not set a timer.
         ...(run.retryAtMs === undefined || run.status.exhausted ? {} : { wakeAtMs: run.retryAtMs }),
       };
     }
@@ -224,7 +225,8 @@ function planAttempt(
     case "running":
     case "paused":
     case "restarting":
-      // Right after a restart, Docker may not have noticed the exit yet. A stop makes it report the exit code.
+      // The container's process exited while Docker was down. Right after Docker restarts, it may not have noticed that
+      // yet. Stopping the container makes Docker report the exit code.
       if (run.status.outage === "exited")
         return { run, operations: [stop(taskId, container, "its process is gone", undefined)], settled: false };
       return planRunningContainer(input, assignment, withoutOutage(run), container);

@@ -1,5 +1,5 @@
-// Decides whether a task may start. A replacement task waits until the tasks that it replaces have ended. The node can
-// see that itself, so it does not wait for the coordinator. Has no side effects.
+// Decides whether a task may start. A replacement task waits until the tasks that it replaces have ended. The node
+// observes their end directly, so it does not have to wait for the coordinator. Has no side effects.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";

@@ -194,7 +194,8 @@ export class AgentSession implements OpenSession {
     const token = await shared.signChallenge(frame.nonce);
     const node = await shared.nodeFacts();
     if (this.#isClosed) return;
-    // During the awaits above, the epoch of a newer coordinator start may have been accepted.
+    // During the awaits above, the node may have accepted a newer epoch, which means that the coordinator has
+    // restarted.
     if (shared.epochs.newest?.nonce !== handshake.epoch.nonce)
       return this.refuse("superseded", "a later start of the coordinator replaced it");
     shared.issuerTime.sync(handshake.issuedAtMs);

@@ -1,6 +1,6 @@
-// Validates the claims of the coordinator's tokens after the verifier has checked the signature. A token must be for
-// this node and scope. A request token must be unexpired by the clock of its issuer, the coordinator. A handshake token
-// must contain this session's challenge.
+// Validates the claims of the coordinator's tokens after the verifier has checked the signature. A token must name this
+// node and the required scope. A request token must not have expired according to the coordinator's clock. A handshake
+// token must contain this session's challenge.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
@@ -14,7 +14,7 @@ const LEEWAY_SECONDS = 2;
 export type HandshakeClaims = { readonly epoch: Epoch; readonly issuedAtMs: number };
 
 /**
- * Validates a handshake token and returns its epoch, which identifies one start of the coordinator. The scope
+ * Validates a handshake token and returns its epoch, which identifies one run of the coordinator process. The scope
  * "agent:work" allows opening a session. Throws `unauthenticated` or `forbidden`. Expiry is not checked, because the
  * challenge proves that the token is fresh.
  */

@@ -1,7 +1,7 @@
-// Stores the newest epoch that this node has accepted. An epoch (a number and a nonce) identifies one start of the
-// coordinator. A coordinator is accepted only if its chain, the list of all its epochs, contains the stored epoch. The
-// epoch is saved to disk before the agent acts for that coordinator. A coordinator with old data therefore cannot take
-// over the node.
+// Stores the newest epoch that this node has accepted. An epoch (a number and a nonce) identifies one run of the
+// coordinator process. The coordinator sends its chain, the list of all its epochs, and is accepted only if the chain
+// contains the stored epoch. The new epoch is saved to disk before the agent follows that coordinator's instructions. A
+// coordinator with old data therefore cannot take over the node.
 
 import type { Epoch, EpochChain } from "../../../src/core/model/lease.ts";
 import { SerialQueue } from "../../../src/core/model/serial-queue.ts";

@@ -16,7 +16,7 @@ export const MAX_SHUTDOWN_DELAY_MS = 60_000;
  * long.
  */
 export const PEER_ACK_TIMEOUT_MS = 5_000;
-/** The time that peers need after that report to stop routing to this node. */
+/** The time that peers need to stop routing to this node, once they know that it has no ready tasks. */
 export const PEER_REROUTE_MS = 1_000;
 const POLL_INTERVAL_MS = 1_000;
 

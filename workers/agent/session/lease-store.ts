@@ -109,8 +109,8 @@ export const MAX_TRACKED_HEARTBEATS = 64;
 
 export type AgentLease = {
   /**
-   * The expiry in boot-time milliseconds. 0 if no lease has been granted in this boot. `grantedSeq` is the sequence
-   * number of the last acknowledged heartbeat.
+   * `endsBootMs` is when the lease expires, in milliseconds since boot, or 0 if no lease has been granted since the
+   * boot. `grantedSeq` is the sequence number of the last acknowledged heartbeat.
    */
   readonly endsBootMs: number;
   readonly grantedSeq: number;
@@ -118,9 +118,9 @@ export type AgentLease = {
   readonly sent: ReadonlyMap<number, number>;
   readonly nextSeq: number;
   /**
-   * The start of all task leases: the send time of the newest confirmed heartbeat. An acknowledged heartbeat is
-   * confirmed once this node has stored the assignments version named in the acknowledgement. In boot-time
-   * milliseconds, and -Infinity if there was none in this boot.
+   * When the newest confirmed heartbeat was sent, in milliseconds since boot, or -Infinity if none has been confirmed
+   * since the boot. All task leases are measured from this time. The coordinator's acknowledgement of a heartbeat names
+   * a version of the assignments. The heartbeat is confirmed once this node has stored that version.
    */
   readonly confirmedBootMs: number;
   /** Acknowledged heartbeats whose assignments version has not arrived yet, oldest first. */

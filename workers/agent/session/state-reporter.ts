@@ -40,7 +40,10 @@ export class StateReporter {
   }
 }
 
-/** Builds the report. `chain` lists the epochs (coordinator starts) that this node has seen. */
+/**
+ * Builds the report. `chain` lists the epochs that this node has seen. An epoch identifies one run of the coordinator
+ * process.
+ */
 async function buildReport(shared: SessionShared): Promise<NodeStateReport> {
   const { assignments, routes, epochs, lease } = shared;
   return {

@@ -109,8 +109,8 @@ export class ConfigStore {
   }
 
   /**
-   * Deletes all configs that the tasks do not use as mounts or as initial volume contents. `tasks` is called when this
-   * operation leaves the queue.
+   * Deletes all configs that the tasks do not use as mounts or as initial volume contents. This operation may have to
+   * wait for others, so it calls `tasks` only when it starts to run.
    */
   retain(tasks: () => readonly TaskAssignment[]): Promise<void> {
     return this.#queue.run(async () => {

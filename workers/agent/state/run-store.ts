@@ -120,8 +120,8 @@ export class RunStore {
 }
 
 /**
- * Makes an unsaved final status non-final: it reports that the container ended, but not that there will be no further
- * attempt.
+ * Returns the status to report when a final status could not be saved. It says that the container has ended, but leaves
+ * open whether the task will be restarted.
  */
 function asNonFinal(status: TaskStatus, writeError: string): TaskStatus {
   const endReason = status.state === "complete" ? "it ended" : status.reason || `it is ${status.state}`;

@@ -97,8 +97,8 @@ export class SecretStore {
   }
 
   /**
-   * Deletes all secrets that no task with the desired state "running" uses. `tasks` is called when this operation
-   * leaves the queue.
+   * Deletes all secrets except those used by tasks whose desired state is "running". This operation may have to wait
+   * for others, so it calls `tasks` only when it starts to run.
    */
   retain(tasks: () => readonly TaskAssignment[]): Promise<void> {
     return this.#queue.run(async () => {

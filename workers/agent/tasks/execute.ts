@@ -42,8 +42,8 @@ export type ExecuteContext = {
   /** Recreates a task's secret files on tmpfs, in case the host has rebooted since its container was created. */
   readonly restoreSecrets: (taskId: TaskId) => Promise<void>;
   /**
-   * Rejects if this node's data of one of the task's volumes has been replaced by newer data. Otherwise records that
-   * the task is about to use the volumes.
+   * Rejects if this node's copy of one of the task's volumes is outdated, because newer data has superseded it.
+   * Otherwise records that the task is about to use the volumes.
    */
   readonly admitTask: (taskId: TaskId) => Promise<void>;
   /** Returns whether a task may still be started. Check it again after an await. */

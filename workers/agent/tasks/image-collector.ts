@@ -116,14 +116,18 @@ export class ImageCollector {
     const ids = new Set(((await readState(disk, FETCHED_IMAGES_FILE)) ?? []) as readonly string[]);
     for (const [reference, pulledAtMs] of this.#newPulls()) {
       const image = await engine.inspectImage(reference);
-      // A failed pull is also recorded if the image was present. Skip locally built images, which have no digest.
+      // A pull time is also recorded when the pull failed but the image was already on the node. Such an image may have
+      // been built locally. It then has no digest, and is skipped.
       if (image !== undefined && (image.digest !== undefined || isClusterImage(reference))) ids.add(image.id);
       this.#recordedPulls.set(reference, pulledAtMs);
     }
     return ids;
   }
 
-  /** Returns those of the images that davit can fetch again and that no stored version names. None without a coordinator. */
+  /**
+   * Filters `images` down to those that davit can fetch again and that no saved service version uses. Returns an empty
+   * set if no coordinator is available.
+   */
   async #expendableImages(images: readonly string[], fetchedIds: ReadonlySet<string>): Promise<ReadonlySet<string>> {
     const { engine, core } = this.#context;
     const keptImages = await core.fetchKeptImages();
@@ -138,7 +142,10 @@ export class ImageCollector {
     return expendable;
   }
 
-  /** The lookup uses the digest, because the tag may name another image by now. */
+  /**
+   * Whether davit could fetch the image again. The registry is asked for the digest, because the tag may point to
+   * another image by now.
+   */
   async #canFetchAgain(id: string): Promise<boolean> {
     const { engine, log, resolveImage } = this.#context;
     const { tags = [], repoDigests = [] } = (await engine.inspectImage(id)) ?? {};

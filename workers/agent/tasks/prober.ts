@@ -1,8 +1,8 @@
 // Schedules the health probes of containers and derives a verdict (healthy or not) from their results. A new container
 // also gets early probes at growing intervals, so a fast service becomes ready without waiting for its first regular
-// probe. An early success counts, but an early failure does not. As in Docker, command probes count at most one failure
-// per interval, so early probes do not mark a slow-starting database as unhealthy sooner. A listen probe, which checks
-// for listening ports, ends once it has a verdict.
+// probe. Early probes can make a container healthy sooner, but not unhealthy sooner. Early failures of network probes
+// are ignored. Command probes count at most one failure per interval, as in Docker, so a slow-starting database still
+// gets its full time. A listen probe, which checks for listening ports, ends once it has a verdict.
 
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { AgentCheck, ProbeTarget, HealthVerdict } from "../plan/types.ts";

@@ -1,6 +1,7 @@
 // Lowers the priority of a program that copies or backs up volume data, so that it slows down neither heartbeats nor
-// containers. A nice value is not enough: it counts only inside the agent's unit, which outranks containers. So the
-// program moves to a systemd scope of its own. Programs that end within a second are not worth a scope.
+// containers. A nice value is not enough: it only ranks processes within the agent's systemd unit, and that unit has a
+// higher priority than containers. So the program is moved to its own systemd scope. This happens after one second,
+// because it is not worth doing for short-lived programs.
 
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
@@ -40,7 +41,10 @@ export function lowerPriority({ clock, log, run }: PriorityHost, processGroup: n
   };
 }
 
-/** systemd-run cannot adopt running processes. `BindsTo` makes systemd kill them when the agent exits. */
+/**
+ * Returns the command that moves the processes into a new scope. It uses busctl, because systemd-run cannot adopt
+ * running processes. `BindsTo` makes systemd kill the processes when the agent exits.
+ */
 function createScopeArgv(processGroup: number, pids: readonly string[]): readonly string[] {
   const properties = [
     ["Description", "s", "davit volume operation"],

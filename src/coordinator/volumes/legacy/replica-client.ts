@@ -74,7 +74,10 @@ function workDirOf(id: VolumeId): string {
   return `${STATE_DIR}/copies/${id}`;
 }
 
-/** Returns the directory in which a node records the paused containers of volumes that are replicated together. */
+/**
+ * Returns the directory in which a node records the containers that it has paused. Volumes that are replicated together
+ * share one directory.
+ */
 function pauseStateDirOf([first]: readonly Volume[]): string {
   return `${STATE_DIR}/copies/${first?.id ?? "none"}`;
 }

@@ -12,7 +12,7 @@ import { volumeScript } from "./volume-scripts.ts";
 
 /** The settings with which restic on a host accesses a repository. */
 export type ResticTarget = {
-  /** The volume's ID. It names the working files that a run leaves on the host. */
+  /** The volume's ID. It is part of the paths of the working files on the host. */
   readonly volumeId: string;
   /** The value for restic's --repo option. */
   readonly repository: string;

@@ -54,7 +54,10 @@ function findCycleFrom(start: string, byName: ReadonlyMap<string, ServiceSpec>):
   return undefined;
 }
 
-/** Returns the services that restart because a direct or indirect dependency does (`restart: true`). */
+/**
+ * Returns the services that must restart because one of their direct or indirect dependencies restarts. Only
+ * dependencies with `restart: true` count.
+ */
 export function dependentsToRestart(
   services: readonly ServiceSpec[],
   changed: ReadonlySet<string>,

@@ -27,7 +27,10 @@ export function validateJob(
   return errors;
 }
 
-/** Returns errors for jobs that run after a missing service, after a service that is not a job, or in a cycle. */
+/**
+ * Returns an error if a job's `after` list names a missing service or a service that is not a job, or if these lists
+ * form a cycle.
+ */
 export function validateJobOrder(
   services: readonly ServiceSpec[],
   otherServices: readonly ServiceSpec[],

@@ -1,6 +1,6 @@
-// Rejects line breaks and other control characters in values that become a line of a file on a node. Otherwise a search
-// domain could inject a line into resolv.conf. The API accepts any text, so validating Compose files is not enough.
-// Pure.
+// Rejects line breaks and other control characters in values that are written into a file on a node. Otherwise a DNS
+// search domain, for example, could add a line to resolv.conf. Validating Compose files is not enough, because clients
+// can send any text directly to the API. Pure.
 
 import type { NetworkSpec, ServiceSpec } from "../../model/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";

@@ -1,5 +1,5 @@
-// Finds stored settings that earlier releases accepted but this one rejects. Nodes receive the specification without
-// them, and the coordinator logs them at start-up. Pure.
+// Finds stored settings that earlier davit releases accepted but this release rejects. These settings are left out of
+// the specifications that nodes receive. The coordinator logs them at start-up. Pure.
 
 import { ERROR_PAGE_STATUSES } from "../../model/ingress.ts";
 import { hostIpProblem } from "../../model/published-port.ts";

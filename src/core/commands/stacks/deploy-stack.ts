@@ -81,8 +81,9 @@ export function deployPartOfStack(desired: StackSpec, secrets: readonly Incoming
 }
 
 /**
- * Checks the only service of `desired`, and stores what a one-off container of it needs. Networks, volumes and secrets
- * that exist stay as they are, because deployed services use them. Throws like `deployStack`.
+ * Prepares a one-off container (`davit run`). `desired` must contain exactly one service. Validates that service, and
+ * stores the networks, volumes and secrets that it needs. Existing ones are not changed, because deployed services use
+ * them. Throws like `deployStack`.
  */
 export function prepareOneOff(desired: StackSpec, secrets: readonly IncomingSecret[]): Command<ServiceSpec> {
   return (state, context) => {
@@ -97,7 +98,8 @@ export function prepareOneOff(desired: StackSpec, secrets: readonly IncomingSecr
     const deploy = beginDeployment(state, context, spec, [], new Set());
     for (const { value } of secrets)
       if (!state.secretValue.has(value.id)) deploy.changeSet.change({ op: "put", kind: "secretValue", record: value });
-    // For a record that exists, this only checks that the stack may use it. Its changes are dropped.
+    // An existing network or volume is deployed into this throwaway change set. That checks whether the stack may use
+    // it, without changing it.
     const checkOnly = { ...deploy, changeSet: new ChangeSet() };
     const targetFor = (records: Iterable<{ readonly name: string }>, name: string): DeployContext =>
       [...records].some((record) => record.name === name) ? checkOnly : deploy;

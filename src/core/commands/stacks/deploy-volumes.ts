@@ -77,8 +77,8 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
 }
 
 /**
- * Assigns a per-replica volume that has no owning stack yet (`isUnclaimed`) to the stack of the volume definition that
- * it was created from.
+ * Sets the owning stack of a per-replica volume that has none yet (`isUnclaimed`). The second argument is the
+ * definition from which the volume was created, and its stack becomes the owner.
  */
 function withOwnerStack(volume: Volume, { stack }: VolumeSpec): Volume {
   const { isUnclaimed, ...rest } = volume;

@@ -11,8 +11,8 @@ import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
 
 /**
- * `state` is the state before the deployment. Volumes with `originalName` cause no warning, because they only preserve
- * data that an import or a restore replaced.
+ * `state` is the state before the deployment. A volume with `originalName` causes no warning, although the stack does
+ * not list it. Such a volume only keeps the old data after an import or a restore.
  */
 export function deployWarnings(state: State, spec: StackSpec): readonly string[] {
   const names = new Set(spec.volumes.map((volume) => volume.name));

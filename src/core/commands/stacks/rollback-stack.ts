@@ -1,5 +1,5 @@
-// Rolls back the last deployment of a stack: every service that got a new version from it returns to its previous
-// version, in one commit. The versions of one deployment are recognised by their common creation time. Pure.
+// Rolls back the last deployment of a stack in one commit. Each service that got a new version in that deployment
+// returns to its previous version. Versions belong to the same deployment if they have the same creation time. Pure.
 
 import type { DeployStepView } from "../../../contract/stacks.ts";
 import { DavitError } from "../../model/errors.ts";

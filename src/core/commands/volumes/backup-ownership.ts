@@ -10,7 +10,10 @@ import type { VolumeTransfer } from "../../model/volume-transfer.ts";
 import type { State } from "../../model/world.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 
-/** Version 0.2.0 stored no list. Its volumes own the repository of their last backup. */
+/**
+ * Returns the repositories that a volume owns. Records from davit 0.2.0 have no such list. In that case the volume owns
+ * the repository of its last backup.
+ */
 function ownRepositoriesOf({ ownRepositories, usedSettings }: VolumeBackup): readonly string[] {
   return ownRepositories ?? (usedSettings === undefined ? [] : [usedSettings.repository]);
 }
@@ -66,14 +69,18 @@ export function foreignBackupsRefusal(
   return `the volume is new to davit, but ${repository} has ${found} of an earlier ${volume}, which a new one could push out. If the volume lacks that data: davit volume restore ${volume} --from ${repository}. If it has the right data, as after a restore of the coordinator: davit volume backup ${volume} --force`;
 }
 
-/** Returns the changes that end a volume's ownership, because it continues with empty or older data. */
+/**
+ * Returns the changes after which the volume owns no repository. Call it when the volume's data is replaced with empty
+ * or older data.
+ */
 export function disownRepositories(state: State, id: VolumeId): readonly Change[] {
   const record = state.volumeBackup.get(id);
   return record === undefined ? [] : [put({ ...record, ownRepositories: [] })];
 }
 
 /**
- * Returns the changes for a completed transfer. If it has activated a restored backup, the volume owns its repository.
+ * Returns the changes to the backup records after a transfer of volume data has completed. If the transfer restored one
+ * of the volume's backups, the volume now owns that backup's repository.
  */
 export function backupChangesAfter(state: State, { id, volumeIds, from }: VolumeTransfer): readonly Change[] {
   if (from !== undefined) return [];
@@ -85,7 +92,10 @@ export function backupChangesAfter(state: State, { id, volumeIds, from }: Volume
   });
 }
 
-/** Returns the changes for a volume that has got other data. The advice of an earlier refusal would replace that data. */
+/**
+ * Returns the changes that clear the stored error of a refused backup. Call it when the volume's data has been
+ * replaced. The error advises a restore, which would now overwrite the new data.
+ */
 export function clearBackupRefusal(state: State, id: VolumeId): readonly Change[] {
   const record = state.volumeBackup.get(id);
   return record === undefined || withoutRefusal(record) === record ? [] : [put(withoutRefusal(record))];

@@ -1,5 +1,5 @@
-// Resolves the backups that `--from` and `--from-volume` name. They may belong to a volume that was removed or renamed,
-// so nothing here needs a record of that volume. Pure.
+// Finds the backups that the user selects with `--from` and `--from-volume`. The volume that was backed up may have
+// been removed or renamed since, so this works without a record of that volume. Pure.
 
 import { parseRepository, REPOSITORY_FORMS } from "../../model/backup-repository.ts";
 import { DavitError } from "../../model/errors.ts";
@@ -39,7 +39,9 @@ export function resolveBackupSource(state: State, name: string, input: BackupSou
   };
 }
 
-/** Returns the settings of a volume's last backup, and then those of its Compose file. */
+/**
+ * Returns a list of a volume's known backup settings: first those of its last backup, then those in its Compose file.
+ */
 function knownSettings(state: State, name: string): readonly BackupSourceInput[] {
   const volume = [...state.volume.values()].find((candidate) => candidate.name === name);
   if (volume === undefined) return [];

@@ -152,10 +152,10 @@ export type HostIdentity = {
 };
 
 /**
- * Finds the removed node that a joining host used to be. Files that davit left on the host are conclusive. A host key
- * alone is not, because machines cloned from one image may share it. In that case the address must match too. A known
- * address with a different key means that the host was reinstalled, and its volumes then show whether it still has
- * data.
+ * Finds the record of a joining host that was a node before and was removed. If davit's files on the host contain a
+ * former node ID, that ID decides. Otherwise the SSH host key is compared. Machines cloned from one image may share a
+ * key, so if the key is shared, the address decides instead. A known address with a different key means that the host
+ * was reinstalled. Its volumes then show whether it still has data.
  */
 export function formerNode(state: State, { hostKey, address, formerId }: HostIdentity): RemovedNode | undefined {
   const byFormerId = state.removedNode.get(formerId ?? "");
@@ -235,7 +235,7 @@ export function recoverData(
     if (deletion.targets.some(({ nodeId }) => nodeId === removedNode.id))
       changes.push(...putDeletion({ ...deletion, targets }));
   }
-  // The join has cleaned the host.
+  // The host was cleaned when it rejoined, so no cleanup is pending any more.
   const { cleanup: _cleanup, ...rest } = removedNode;
   const record: RemovedNode = { ...rest, ...(missing.length === 0 ? {} : { isWithoutData: true }) };
   changes.push(

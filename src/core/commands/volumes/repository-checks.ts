@@ -1,5 +1,6 @@
-// Decides when a volume's backup repository is checked, and records the result. The check shows wrong credentials, or the
-// backups of an earlier volume, soon after a deployment instead of at the first scheduled backup. Pure.
+// Decides when a volume's backup repository is checked, and records the result. The check detects wrong credentials,
+// and backups that belong to an earlier volume. Users then learn of these problems soon after a deployment, and not
+// only at the first scheduled backup. Pure.
 
 import { backupObstacles } from "../../facts/backup-obstacles.ts";
 import type { Volume } from "../../model/records.ts";
@@ -19,7 +20,10 @@ const RECHECK_INTERVAL_MS = 900_000;
 const NO_REPOSITORY_PATTERN =
   /config.*no such file or directory|(file|repository|specified key|specified bucket) does not exist/i;
 
-/** Returns a text that changes with everything that a check depends on. Undefined without backup settings. */
+/**
+ * Returns a key that changes whenever an input of the check changes. Returns undefined if the volume has no backup
+ * settings.
+ */
 export function repositoryCheckKey(state: State, volume: Volume): string | undefined {
   if (volume.backup === undefined || volume.perReplica === true) return undefined;
   const { repository, password, sshKey, secretEnv = {} } = repositoryAccess(volume.backup.repository, volume);
@@ -31,7 +35,10 @@ export function repositoryCheckKey(state: State, volume: Volume): string | undef
   return JSON.stringify([repository, Object.keys(secretEnv), secrets, isOwn]);
 }
 
-/** No check is needed while a backup, or the failure of one, gives the same information. */
+/**
+ * True if the repository should be checked now. No check is needed while a backup or restore is pending, or after a
+ * backup has failed, because those reveal the same problems.
+ */
 export function isRepositoryCheckDue(state: State, volume: Volume, nowMs: number): boolean {
   const key = repositoryCheckKey(state, volume);
   const { repositoryCheck: check, run, lastFailures } = backupOf(state, volume.id);

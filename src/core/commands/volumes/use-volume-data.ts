@@ -46,7 +46,10 @@ export function nodeWithStaleData(
   throw new DavitError("unavailable", `${prefix}: ${node.name} does not answer`, { hint: "see davit node ls" });
 }
 
-/** The result is the volume that gets the data. Volumes that one service mounts change their node together. */
+/**
+ * The command's result is the volume that receives the data. If a service mounts several volumes, they all switch to
+ * the new node together.
+ */
 export function useVolumeData(input: UseInput): Command<Volume> {
   return (state, context) => {
     const world = input.worldOf(state);
@@ -120,8 +123,8 @@ function useOldCopy(
 }
 
 /**
- * Brings replaced data back like an import. The volume that holds the replaced data serves as the import's staging
- * volume.
+ * Brings back data that an import or a restore replaced. This works like an import. An import normally takes its data
+ * from a temporary (staging) volume. Here it takes the data from the volume in which the old data was kept.
  */
 function useReplacedData(
   state: State,

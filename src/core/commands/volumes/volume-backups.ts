@@ -92,8 +92,8 @@ export type RestoreInput = BackupCommandInput & {
 };
 
 /**
- * Creates a volume named `ref` and requests a restore into it. If a stack later declares a volume with that name, it
- * becomes the owner.
+ * Creates a volume named `ref` and requests a restore into it. The first stack that later declares a volume with that
+ * name becomes its owner.
  */
 export function restoreNewVolume(input: RestoreInput & { readonly source: BackupSource }): Command<Volume> {
   return (state, context) => {
@@ -347,8 +347,9 @@ export function recordRestoreStaged(
 }
 
 /**
- * Records that an import has deleted the volume's data and then failed. Whatever tasks write now does not continue the
- * backups, so it must not push them out.
+ * Records that an import deleted the volume's data and then failed. Data that tasks write from now on is unrelated to
+ * the existing backups. The volume therefore gives up its backup repositories, so that new backups cannot displace the
+ * existing ones.
  */
 export function recordEmptiedVolume(volume: Volume): Update {
   return (state) => {

@@ -14,15 +14,15 @@ export const FIRST_PROTOCOL_WITH_COMMANDS = 2;
 
 export type DeletionPlan = {
   readonly changes: readonly Change[];
-  /** The names of the nodes whose data will be deleted, including removed nodes. */
+  /** The names of the nodes on which the volume's data will be deleted, including removed nodes. */
   readonly deletingNodeNames: readonly string[];
   /** The names of the nodes that keep their data because their agent is too old to delete it. */
   readonly outdatedNodeNames: readonly string[];
 };
 
 /**
- * Marks a volume's data for deletion on every node. Data is known to exist where the volume was created and where stale
- * data is left.
+ * Marks a volume's data for deletion on every node. A node is known to have data if the volume was created there, or if
+ * the node has a stale copy.
  */
 export function planDataDeletion(state: State, volume: Volume, nowMs: number): DeletionPlan {
   const { nodeIds = [], createdOnNodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};

@@ -250,8 +250,8 @@ export function recordReplicaFailure(replica: VolumeReplica, { reason, isNodeFul
     const record = { ...existing, failure: reason, gaveUpAtMs: nowMs };
     // Do not look for another node if this one has a complete replica: old data is better than none.
     if (!isNodeFull || existing.snapshotAtMs !== undefined) return record;
-    // A node is tried a second time only if all others were full too. Reset the list, because they may have space by
-    // now.
+    // If this node is already in the list of full nodes, it was tried again because all other nodes were full too.
+    // Remove the others from the list then, because they may have space by now.
     const { nodeId, fullNodeIds = [] } = existing;
     return { ...record, fullNodeIds: fullNodeIds.includes(nodeId) ? [nodeId] : [...fullNodeIds, nodeId] };
   });
@@ -264,8 +264,9 @@ export type ActivationFailure = {
 };
 
 /**
- * Records a failed attempt to activate staged data. After MAX_FAILED_TRIES the sync is given up, and a later one starts
- * from the staged data. While the source is unavailable the attempts go on, because that data is then the newest there is.
+ * Records a failed attempt to activate staged data. After MAX_FAILED_TRIES the sync is given up, and the next sync
+ * starts from the staged data. The attempts continue, however, while the primary data is unavailable, because the
+ * staged data is then the newest copy.
  */
 export function recordActivationFailure(replica: VolumeReplica, { reason, nowMs, worldOf }: ActivationFailure): Update {
   return (state) => {
@@ -287,7 +288,8 @@ export function recordActivationFailure(replica: VolumeReplica, { reason, nowMs,
           "volume.copy_failed",
           `is given up until the next sync: ${reason}`,
         );
-      // Some volumes of a group may have the new data already. Volumes of different moments must not be promoted together.
+      // If the replica has several volumes, some may already have the new data. Drop `snapshotAtMs` in that case, so
+      // that the replica cannot be promoted with data from different times.
       const snapshot = existing.volumeIds.length > 1 || snapshotAtMs === undefined ? {} : { snapshotAtMs };
       return { ...rest, ...snapshot, failure: reason, gaveUpAtMs: nowMs };
     })(state);

@@ -69,7 +69,7 @@ export function desiredVolume(state: State, stack: string, existing: Volume, spe
 
 /** True if a stack that does not own the volume may replace its settings with those in `spec`. */
 function canReplaceSettings(state: State, stack: string, existing: Volume, spec: VolumeSpec): boolean {
-  // Version 0.2.0 did not store which stack set the settings.
+  // davit 0.2.0 did not record which stack configured the backups and the replica.
   const isConfiguringStackUnknown = existing.settingsStack === undefined && ownerOf(existing) === undefined;
   if (!hasBackupOrReplica(spec))
     return isConfiguringStackUnknown

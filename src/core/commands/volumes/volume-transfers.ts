@@ -37,9 +37,9 @@ export type MoveInput = {
 };
 
 /**
- * Starts moving a volume, together with the other volumes that its services mount. Naming the node that currently has
- * the data cancels an unfinished move. Throws `conflict` if the volume cannot move, and `unavailable` if a node is
- * disconnected.
+ * Starts moving a volume, together with the other volumes that its services mount. If a move is in progress and the
+ * target is the node that currently has the data, that move is cancelled. Throws `conflict` if the volume cannot move,
+ * and `unavailable` if a node is disconnected.
  */
 export function moveVolume({ ref, node, unsuitableNodes, worldOf }: MoveInput): Command<Volume> {
   return (state, { nowMs, newId }) => {
@@ -223,7 +223,7 @@ export function resolveDataSource(
   checkCopyable(volume, prefix);
   const node =
     nodeRef === undefined ? dataNodeOf(state, volume, prefix) : findByNameOrId("node", state.node.values(), nodeRef);
-  // Backups also work on agents that have no volume operations.
+  // Only an export needs an agent that supports volume operations. Backups also work with older agents.
   checkNodeCanCopy(worldOf(state), node, prefix, verb === "export" ? undefined : FIRST_PROTOCOL_WITH_COMMANDS);
   return { volume, node };
 }
@@ -302,7 +302,7 @@ export function nextTransferAction({ state, presence }: World, transfer: VolumeT
   const deletions = volumeIds.flatMap(
     (id) => state.volumeDeletion.get(state.volume.get(id)?.name ?? "")?.targets ?? [],
   );
-  // The data may need the space of an old copy that is being deleted.
+  // Wait while an old copy on the target node is being deleted, because the new data may need its disk space.
   if (isLocked !== true) return { kind: deletions.some(({ nodeId }) => nodeId === to) ? "wait" : "copy" };
   return { kind: isInUse(state, transfer) ? "wait" : "activate" };
 }

@@ -238,8 +238,9 @@ export type DataSwitch = {
 };
 
 /**
- * Makes the data on node `to` the volume's current data, and marks all other data as stale. The volume replica counts
- * as stale too: it holds a copy of the abandoned data, which a sync must not overwrite.
+ * Makes the data on node `to` the volume's current data, and marks all other data as stale. The volume's replica (its
+ * standby copy on a second node) becomes stale too. It is a copy of the abandoned data, so a later sync must not
+ * overwrite it.
  */
 export function switchData(
   state: State,
@@ -260,7 +261,9 @@ export function switchData(
         ? { op: "put", kind: "volumeReplica", record: { ...replica, isAbandoned: true } }
         : { op: "delete", kind: "volumeReplica", id: replica.id },
     );
-  // Even on the same node the data may be gone: davit notices a deletion only at the next inventory.
+  // Unless the data is known to exist, the volume gives up its backup repositories. This applies even if the volume
+  // stays on the same node. Its data may have been deleted there, and davit notices that only when it next lists the
+  // node's volumes.
   const backupChanges = exists ? clearBackupRefusal(state, volume.id) : disownRepositories(state, volume.id);
   for (const change of backupChanges) changeSet.change(change);
   stopTasksOnOtherNodes(state, changeSet, volume, to, nowMs);

@@ -88,8 +88,9 @@ class BatchBudget {
 }
 
 /**
- * Handles new tasks that wait because no node had room while the old task was running. If a new task would fit in the
- * old task's place, it is prepared there, or else the old task is stopped. Returns true if any step was added.
+ * Handles new tasks that wait because no node had room while the old task was running. It acts only if the new task
+ * would fit once the old one is gone. The new task is then prepared if possible; otherwise the old task is stopped.
+ * Returns true if any step was added.
  */
 export function planHandovers(
   builder: PlanBuilder,

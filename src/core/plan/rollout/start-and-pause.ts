@@ -135,7 +135,10 @@ function resume(builder: PlanBuilder, rollout: Rollout, resumes: number): void {
   );
 }
 
-/** Shifts the promotion time, so that a pause does not shorten how long the old tasks are kept. */
+/**
+ * Shifts the time of the blue-green switch by the length of the pause. The old tasks are kept for a set time after the
+ * switch, and a pause must not use up that time.
+ */
 function shiftPromotionTime(promotedAtMs: number, pausedMs: number): { readonly promotedAtMs: number } {
   return { promotedAtMs: promotedAtMs + pausedMs };
 }

@@ -62,7 +62,7 @@ function filterSlot(slot: Slot, predicate: (task: EvaluatedTask) => boolean): Sl
   };
 }
 
-/** Keeps the old and the new tasks running, as far as the rollout needs them. */
+/** Keeps those old and new tasks running that the rollout still needs. */
 export function planTaskSets(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,

@@ -43,8 +43,8 @@ export class ServiceActivity {
   }
 
   /**
-   * `report` sends to the coordinator, if it is connected. `onListenersChanged` triggers a reconcile of the network
-   * controllers.
+   * `report` sends the waiting and active services to the coordinator, if the coordinator is connected.
+   * `onListenersChanged` makes the network controllers run again.
    */
   start(
     report: (waiting: readonly ServiceId[], active: readonly ServiceId[]) => void,

@@ -10,9 +10,10 @@ const DOCKER_RESOLVER_ADDRESS = "127.0.0.11";
 const TABLE = "ip davit_names";
 
 /**
- * Returns input for `nft -f` in a container's network namespace. `ask_node` redirects queries to `resolver`, the node's
- * resolver, before Docker's own rules (priority -100) run. `leave` masquerades their loopback source address.
- * `keep_loopback` drops packets for loopback addresses that arrive from outside.
+ * Returns input for `nft -f` in a container's network namespace. The chain `ask_node` redirects queries to the node's
+ * resolver (`resolver`) before Docker's own rules run at priority -100. The chain `leave` masquerades the loopback
+ * source address of those queries. The chain `keep_loopback` drops packets that arrive from outside and have a loopback
+ * destination.
  */
 export function renderResolverRules(resolver: string): string {
   return `table ${TABLE}

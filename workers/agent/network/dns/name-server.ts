@@ -8,8 +8,8 @@ import { serverFailureFor, type Responder } from "./respond.ts";
 import type { DnsClient, Zone } from "./zone.ts";
 
 /**
- * The delay for a negative answer (NXDOMAIN) to a client on another node. That node's resolver may have newer data, and
- * the delay lets it answer first.
+ * How long a negative answer (NXDOMAIN) is delayed if the client is on another node. The resolver on the client's own
+ * node may have newer data, and the delay lets that resolver answer first.
  */
 const NEGATIVE_DELAY_MS = 200;
 const MAX_DELAYED_ANSWERS = 1_024;

@@ -96,8 +96,8 @@ export function respond(zone: Zone, client: DnsClient, query: Uint8Array, transp
   if (client.kind === "outside" || (question.class ?? "IN") !== "IN") return reply(packet, RESPONSE_CODES.refused);
   const answer = zone.answer(client, question.name.toLowerCase(), question.type);
   if (answer.kind === "unknown") return { kind: "forward" };
-  // A "stranger" has a cluster address that the routes do not list yet. SERVFAIL makes the client retry, also with its
-  // other resolver.
+  // A "stranger" is a client with a cluster address that this node does not know yet. SERVFAIL makes the client retry
+  // and also ask its other resolver.
   if (client.kind === "stranger") return reply(packet, RESPONSE_CODES.serverFailure);
   if (answer.kind === "absent") return reply(packet, RESPONSE_CODES.noSuchName);
   return reply(

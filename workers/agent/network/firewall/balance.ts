@@ -1,6 +1,7 @@
 // Builds the load-balancing rules that pick an endpoint for a new connection, at random or by a hash of the client's
-// address. Hash buckets are assigned to endpoints by rendezvous hashing (Thaler and Ravishankar 1998). Adding or
-// removing an endpoint therefore moves only its own clients, and all nodes choose alike. Pure.
+// address. Hash buckets are assigned to endpoints by rendezvous hashing (Thaler and Ravishankar 1998). When an endpoint
+// is added or removed, only that endpoint's clients are reassigned. All nodes pick the same endpoint for a given client
+// address. Pure.
 
 import type { Endpoint } from "../../../../src/core/model/routes.ts";
 import { greatestCommonDivisor } from "../../../../src/core/model/gcd.ts";
@@ -20,8 +21,8 @@ export function activeEndpoints(endpoints: readonly Endpoint[]): readonly Endpoi
 export type BalanceRule = { readonly condition: string; readonly target: string };
 
 /**
- * Returns the rules in order. The last rule matches everything, because a packet without a match would be rejected.
- * That could otherwise happen while rules are replaced, when the kernel empties their maps. `endpoints` is a non-empty
+ * Returns the rules in order. A packet that matches no rule would be rejected, so the last rule matches everything.
+ * This matters while rules are being replaced, because the kernel then empties their maps. `endpoints` is a non-empty
  * result of `activeEndpoints`. `port`, if given, is appended to each target.
  */
 export function balanceRules(

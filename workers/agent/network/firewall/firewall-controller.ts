@@ -150,7 +150,10 @@ export class FirewallController implements NetworkController {
     await this.#checkForwarding();
   }
 
-  /** A known fault is checked at each retry, so that its repair shows soon. */
+  /**
+   * Checks whether the host's own firewall drops the containers' traffic. Normally this runs at most once per interval.
+   * While a fault is known, it runs on every call, so that a repair is noticed soon.
+   */
   async #checkForwarding(): Promise<void> {
     const { host, clock } = this.#deps;
     const isDue = clock.bootMs() - this.#forwardingCheckedAtMs >= RULES_CHECK_INTERVAL_MS;
@@ -242,9 +245,9 @@ export class FirewallController implements NetworkController {
   }
 
   /**
-   * Deletes unanswered connection attempts to stale endpoints. A lost SYN is resent after one second, then three, to
-   * the same endpoint, which may have stopped by then. Attempts that get answered during a short wait are kept. Without
-   * such attempts, there is no wait.
+   * Deletes unanswered connection attempts to endpoints that no longer get new connections. A client resends a lost SYN
+   * to the same endpoint after one second and after three, and the endpoint may have stopped by then. If there are any
+   * such attempts, this method first waits briefly, and keeps those that are answered in that time.
    */
   async #deleteUnansweredAttempts(view: NetworkView): Promise<readonly string[]> {
     const { conntrack, clock } = this.#deps;

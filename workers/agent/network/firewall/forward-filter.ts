@@ -1,5 +1,6 @@
-// Finds a chain of the host's own nftables firewall that drops all traffic of containers. davit cannot overrule such a
-// chain, and its checks between agents do not notice it, because their packets are never forwarded. Pure.
+// Finds a chain in the host's own nftables firewall that drops all container traffic. davit cannot overrule such a
+// chain. The connectivity checks between agents do not detect it, because their packets never pass through the forward
+// hook. Pure.
 
 /** Returns "FAMILY TABLE CHAIN" for each IPv4 base chain on the forward hook, given the output of `nft list chains`. */
 export function parseForwardChains(listing: string): readonly string[] {
@@ -20,7 +21,10 @@ export function findForwardingFault(listings: ReadonlyMap<string, string>): stri
 
 const UNCONDITIONAL_DROP = /^(counter( packets \d+ bytes \d+)? )?(log( prefix "[^"]*")? )?(drop|reject)\b/;
 
-/** A rule that might accept the traffic counts as accepting it, so that a working node is never reported. */
+/**
+ * Whether the chain drops container traffic. A rule that might accept the traffic is assumed to accept it, so that a
+ * working node is never reported as faulty.
+ */
 function dropsContainerTraffic(listing: string): boolean {
   const rules = listing.split("\n").map((line) => line.trim());
   const decisiveRule = rules.find((rule) => UNCONDITIONAL_DROP.test(rule) || mayAccept(rule));

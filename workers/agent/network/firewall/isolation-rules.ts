@@ -18,8 +18,9 @@ const MATCH_DNS = `meta l4proto { tcp, udp } th dport { 53, ${DNS_FALLBACK_PORT}
 /**
  * Returns the chains that give the final verdict: `passed` accepts, `refused` rejects, and `outward` accepts only
  * traffic that leaves the cluster or uses a published port. Denied connections are rejected, not dropped, so clients do
- * not wait for a timeout. The rejection is a TCP reset. After NAT, a reset would have the wrong source address, so ICMP
- * is used; clients also treat that as "connection refused".
+ * not wait for a timeout. A TCP connection is normally rejected with a reset. If its destination was rewritten by NAT,
+ * a reset would have the wrong source address, so an ICMP error is sent instead. Clients treat both as "connection
+ * refused".
  */
 export function finalChains(addresses: NodeAddresses): readonly (readonly [string, Chain])[] {
   return [

@@ -97,8 +97,9 @@ export class LinuxHost implements FirewallHost {
 
   /**
    * Shortens the lifetime of TIME_WAIT entries, to make a race in Docker unlikely. When a container exits, Docker reads
-   * the conntrack table and then deletes the container's entries by ports and ID. If a client reuses such a port
-   * meanwhile, its new entry has the same ports and ID, and it loses its connection.
+   * the conntrack table and then deletes the container's entries by ports and ID. A client may reuse such a port
+   * between the two steps. Its new entry then has the same ports and ID, so Docker deletes that entry and breaks the
+   * client's connection.
    */
   async shortenTimeWait(): Promise<string | undefined> {
     return Number(await readKernelFile(TIME_WAIT_PATH)) <= TIME_WAIT_SECONDS

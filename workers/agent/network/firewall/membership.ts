@@ -1,7 +1,8 @@
 // Plans the rules that decide which containers may connect to each other. Each network gets an address set. Each
-// combination of networks gets a chain of allowed destinations, and the map `senders` selects it. Each service with a
-// policy gets a chain of allowed clients, and the map `narrowed` selects it. All nodes have the same sets, so a
-// connection is checked at both ends. An unknown address can reach nothing. Pure.
+// combination of networks gets a chain of allowed destinations; the map `senders` picks that chain by source address.
+// Each service with an access policy gets a chain of allowed clients; the map `narrowed` picks that chain by
+// destination address. All nodes have the same sets, so a connection is checked at both ends. An unknown address can
+// reach nothing. Pure.
 
 import type { ServiceRoutes } from "../../../../src/core/model/routes.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
@@ -14,8 +15,8 @@ export type Membership = {
 };
 
 /**
- * Matches connections that entered through a port published by davit or Docker, not through a service address. The
- * service pool must be appended.
+ * The start of a match for connections that entered through a port published by davit or Docker, not through a service
+ * address. The caller completes it by appending the range of service addresses (the service pool).
  */
 export const MATCH_PUBLISHED_PORT = "ct status dnat ct original ip daddr != ";
 

@@ -6,7 +6,7 @@ export const PASSED_MARK = 0x20000;
 /** Marks connections to scale-to-zero services. This is a connection mark; the other marks are set on packets. */
 export const ACTIVITY_MARK = 0x40000;
 /**
- * The protocol number that identifies the route to service addresses. It differs from the mesh's number, because the
- * mesh removes unknown routes that have its number.
+ * The routing protocol number (`proto` in `ip route`) that identifies the route to service addresses. It must differ
+ * from the number of the mesh's routes, because the mesh controller deletes every unknown route with that number.
  */
 export const SERVICE_ROUTE_PROTOCOL = 74;

@@ -32,8 +32,8 @@ export function planFirewall(view: NetworkView, facts: HostFacts): Ruleset {
 
 /**
  * Returns the nftables sets that every node has. `underlay` holds the nodes' addresses on the hosts' own network.
- * `entries` maps each peer's tunnel MAC address to the mark for connections that entered the cluster there. `own`
- * matches a container that connects to itself.
+ * `entries` maps a peer's tunnel MAC address to a connection mark, which records that a connection entered the cluster
+ * at that peer. `own` matches a container that connects to itself.
  */
 function fixedSets(view: NetworkView, addresses: NodeAddresses): readonly (readonly [string, NamedSet])[] {
   const peerMarks = addresses.peers.map(

@@ -65,8 +65,9 @@ export function translationChains(addresses: NodeAddresses): readonly (readonly 
 
 /**
  * Returns a chain that gives each entry node its own conntrack zone. A client can use the same source port for
- * connections to two nodes. If both are forwarded to the same container, they look identical there. The zones keep them
- * apart. Replies have no zone, so the kernel gives the later connection another port.
+ * connections to two nodes. If both connections are forwarded to the same container, they look identical on that
+ * container's node. The zones keep them apart. Replies have no zone and would still collide, so the kernel changes the
+ * source port of the later connection.
  */
 function entryZonesChain(matchFromTunnel: string, zones: readonly string[]): Chain {
   return {

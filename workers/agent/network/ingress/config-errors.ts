@@ -1,5 +1,5 @@
-// Finds the backend or certificate that makes HAProxy reject its configuration. The caller leaves it out and reports
-// the reason, so the other routes keep working. Pure.
+// Finds the backend or certificate that makes HAProxy reject the configuration. The caller omits that backend or
+// certificate, so the other routes keep working, and reports the reason. Pure.
 
 export type ConfigErrorSource =
   | { readonly kind: "backend"; readonly name: string; readonly reason: string }

@@ -7,8 +7,8 @@ import type { HostCommand } from "../run-command.ts";
 const UFW_COMMENT = "davit-ingress";
 const UFW_RULE = ["allow", "proto", "tcp", "to", "any", "port", "80,443"];
 /**
- * The rules for firewalld. They are too specific to equal a user's rule by accident, so removing them later affects
- * only davit's rules.
+ * The rules for firewalld. Their unusual priority makes it unlikely that the user has an identical rule, so removing
+ * them later affects only davit's rules.
  */
 const RICH_RULES = [80, 443].map((port) => `rule priority="32000" port port="${port}" protocol="tcp" accept`);
 

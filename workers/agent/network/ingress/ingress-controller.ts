@@ -258,8 +258,8 @@ export class IngressController implements NetworkController {
   }
 
   /**
-   * Writes all files, the configuration last. If HAProxy rejects a route or certificate, it is left out until it
-   * changes.
+   * Writes all files, with the configuration file after the files that it refers to. A route or certificate that
+   * HAProxy rejects is left out until that route or certificate changes.
    */
   async #writeFiles(fullConfig: ProxyConfig): Promise<Required<SyncTarget>> {
     const { paths, files, hash } = this.#context;

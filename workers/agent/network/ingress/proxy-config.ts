@@ -33,8 +33,8 @@ export type ProxyRoute = {
 export type ProxyCertificate = {
   readonly name: string;
   /**
-   * Absent if the coordinator has not sent it, for example after a reboot while it is unreachable. The file on disk is
-   * then used.
+   * The certificate's PEM text. Absent if the coordinator has not sent it, for example if the node rebooted and cannot
+   * reach the coordinator. The file on disk is then used.
    */
   readonly pem?: string;
   /** The hosts of the routes that use this certificate, sorted. */

@@ -30,9 +30,9 @@ const DEFAULT_MAINTENANCE_PAGE =
   "<!doctype html><title>Maintenance</title><p>This service is being worked on. Please come back in a while.</p>";
 
 /**
- * HAProxy's health check options. A server is marked down after ten failed checks in a row, because single checks can
- * fail under overload. A failed request only makes the next check run sooner: under overload, marking servers down for
- * failed requests would remove them all. The agents remove dead tasks sooner than these checks do.
+ * HAProxy's health check options. A server is marked down only after ten failed checks in a row, because single checks
+ * can fail under overload. Failed requests only make the next check run sooner. If they marked a server down, an
+ * overload would take all servers out of service. The agents remove dead tasks sooner than these checks do.
  */
 const HEALTH_CHECK_OPTIONS =
   "check inter 10s fastinter 1s downinter 2s rise 1 fall 10 observe layer4 error-limit 3 on-error fastinter";

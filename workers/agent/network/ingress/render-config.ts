@@ -29,8 +29,9 @@ export const CONFIG_FILE = "haproxy.cfg";
 export const CHALLENGE_PATH = "/.well-known/acme-challenge/";
 
 /**
- * The name of the backend that forwards connections to the HTTPS frontend if they match no TCP route. Its socket is
- * always bound, because an old worker may still need it after a reload has removed the TLS passthrough frontend.
+ * The name of the backend for connections that match no TCP route. It forwards them to the HTTPS frontend through an
+ * internal socket. That socket is always bound, because an old worker may still need it after a reload has removed the
+ * TLS passthrough frontend.
  */
 export const HTTPS_BACKEND = "davit-https";
 /**
@@ -60,8 +61,9 @@ export function globalSettingsFor(routes: readonly Pick<ProxyRoute, "spec">[]): 
 }
 
 /**
- * Renders everything except the routes' backends. `signature` is written as the proxy's description, so the agent can
- * read which global settings a running proxy has. Omit it to compute the signature itself.
+ * Renders everything except the routes' backends. `signature` is a digest of these sections. It is written as the
+ * proxy's description, so the agent can tell which global settings a running proxy has. Without `signature`, the result
+ * is the text from which the digest is computed.
  */
 export function renderGlobalSections(
   { directory, runtimeDirectory }: IngressPaths,

@@ -148,8 +148,8 @@ export class RunningProxy {
   }
 
   /**
-   * Updates only the servers of a worker from before a reload. It keeps routing requests on its open connections with
-   * its old maps.
+   * Updates the servers, but not the maps, of a worker from before a reload. Such a worker still handles requests on
+   * its open connections, and routes them with its old maps.
    */
   async #syncOldWorker(worker: string, { config }: SyncTarget, errors: string[]): Promise<void> {
     const runningServers = parseServers(await this.#socket.send(worker, "show servers state"));

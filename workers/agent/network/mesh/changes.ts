@@ -100,8 +100,8 @@ function tunnelChanges({ tunnel }: MeshPlan, state: LinkState | undefined): read
 }
 
 /**
- * Only configures the WireGuard interface. Its systemd unit creates and removes it, in the kernel if possible and
- * otherwise in user space.
+ * Returns the commands that configure the WireGuard interface. They never create or remove it: the mesh's systemd unit
+ * does that. The unit uses the kernel's WireGuard if possible, and otherwise a user-space implementation.
  */
 function wireguardLinkChanges({ wireguard }: MeshPlan, state: LinkState | undefined): readonly string[] {
   if (wireguard === undefined || (state?.isUp === true && state.mtu === wireguard.mtu)) return [];

@@ -1,7 +1,7 @@
 // Keeps a clone of a node out of the WireGuard mesh. A clone has the node's key, so peers would send it the node's
-// traffic. While the coordinator is connected, the agent records the machine's hardware IDs and IP addresses. A host
-// that later matches none of them counts as a clone until the coordinator connects to it. One match is enough, so the
-// node itself may get a new address or new hardware.
+// traffic. While the coordinator is connected, the agent records the machine's hardware IDs and IP addresses. If the
+// host later has none of the recorded values, it is treated as a clone until the coordinator connects to it. One
+// matching value is enough to pass, so the real node can change either its address or its hardware.
 
 import { readFile } from "node:fs/promises";
 import { readIfExists, writeIfChanged } from "./files.ts";

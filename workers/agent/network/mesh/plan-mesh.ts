@@ -166,9 +166,9 @@ function hex(number: number): string {
 }
 
 /**
- * Plans the sysctls. Strict reverse path filtering would drop packets from clients of published ports, which leave the
- * tunnel with external source addresses. Without bridge-nf-call-iptables, traffic between containers on one host would
- * bypass all rules.
+ * Plans the sysctls. Packets from clients of published ports come out of the tunnel with external source addresses, so
+ * strict reverse path filtering would drop them. Without bridge-nf-call-iptables, traffic between containers on one
+ * host would bypass all rules.
  */
 function planSysctls(underlay: Underlay, isEncrypted: boolean): Readonly<Record<string, string>> {
   const filter = underlay.reversePathFilter === 1 ? "2" : "0";

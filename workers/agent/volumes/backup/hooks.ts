@@ -117,8 +117,8 @@ function lastLines(output: string): string {
 }
 
 /**
- * Starts a unit that waits for the agent to die and then runs `docker exec` with these arguments. It reads them from a
- * file, so nothing needs quoting. Returns a function that cancels it.
+ * Starts a systemd unit that waits for the agent to die and then runs `docker exec` with these arguments. The unit
+ * reads the arguments from a file, so nothing needs quoting. Returns a function that cancels the unit.
  */
 async function scheduleOnAgentDeath(
   host: BackupHost,

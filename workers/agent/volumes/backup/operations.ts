@@ -51,8 +51,9 @@ export function createBackupOperations(run = runCaptured): {
 }
 
 /**
- * Returns a wrapper that runs one operation at a time for each volume. The coordinator never starts two, so an earlier
- * one has lost its connection. It is cancelled, and the new one waits for its cleanup and its `after` command.
+ * Returns a wrapper that runs one operation at a time for each volume. The coordinator never runs two at once, so an
+ * operation that is still running must have lost its connection. That operation is cancelled. The new one waits until
+ * the old one has cleaned up and run its `after` hook.
  */
 function createVolumeLocks(): <Input, Result>(operation: Operation<Input, Result>) => Operation<Input, Result> {
   const active = new Map<string, { readonly abort: AbortController; readonly ended: Promise<unknown> }>();

@@ -63,7 +63,7 @@ export async function withRestic<Result>(
   }
 }
 
-/** restic waits about half a minute in total before this many retries. */
+/** The number of retries at which `runOrGiveUp` gives up. restic takes about half a minute to reach it. */
 const MAX_RETRIES = 5;
 
 function abortAfterRetries(signal: AbortSignal): Pick<RunOptions, "signal" | "onErrorLine"> {

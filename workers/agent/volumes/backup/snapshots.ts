@@ -58,8 +58,8 @@ export async function markIncomplete(restic: Restic, snapshot: string): Promise<
 }
 
 /**
- * Applies the retention policy. Snapshots are grouped by tag, so incomplete ones never count towards the complete ones
- * to keep.
+ * Applies the retention policy. Incomplete snapshots have a tag, and the policy is applied separately for each tag. An
+ * incomplete snapshot therefore never takes the place of a complete one.
  */
 export async function forgetSnapshots(restic: Restic, keep: Retention): Promise<void> {
   const marker = join(restic.workDir, "pruned");

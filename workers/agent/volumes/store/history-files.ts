@@ -1,6 +1,6 @@
-// Reads and writes the history file that is stored next to a volume's data folder. After `davit upgrade --back`, davit
-// 0.2.0 can replace the data without updating this file. So the file records the folder's inode, and is ignored if that
-// no longer matches.
+// Reads and writes a volume's history file, which is stored next to the data folder and records where the data came
+// from. After `davit upgrade --back`, davit 0.2.0 can replace the data without updating this file. So the file also
+// records the folder's inode, and is ignored if the folder now has a different inode.
 
 import type { DataHistory } from "../../../../src/core/model/data-history.ts";
 import type { EngineVolume } from "../../../../src/ports/engine-volumes.ts";

@@ -1,6 +1,6 @@
 // Contains the rules for a volume's history, which records where its data came from and whether it is the primary data,
-// a replica or stale. Also decides whether existing data may be replaced or deleted by an activation, the step that
-// makes staged data the volume's data. Pure.
+// a replica or stale. New data is first written to a temporary (staging) volume, and an activation then makes it the
+// volume's data. These rules also decide whether an activation may replace or delete the existing data. Pure.
 
 import {
   type DataHistory,
@@ -53,8 +53,8 @@ function primaryHistory(
 ): DataHistory {
   if (history === undefined)
     return { volume, dataId: newId, lineage: assignedLineage ?? nextLineage(newId), role: "primary" };
-  // The names differ for old data that was kept as a separate volume. Users may mount it, and its history does not
-  // change.
+  // If the history names another volume, this is that volume's old data, which was kept under a new name. Users may
+  // mount it, and its history does not change.
   if (history.volume !== volume) return history;
   if (!mayUseData(history, assignedLineage)) throw supersededError(volume, history);
   if (!isNewGeneration(history, assignedLineage)) return history;

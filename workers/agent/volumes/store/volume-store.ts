@@ -127,8 +127,8 @@ export class VolumeStore {
   }
 
   /**
-   * Moves the old data to a separate volume with this name. Adds a suffix to the name if that volume has data from an
-   * earlier attempt.
+   * Moves the old data to a separate volume called `name`. If that volume already has data from an earlier attempt, a
+   * suffix is added to the name.
    */
   async #setAside(existing: OpenVolume, successor: DataHistory, name: string): Promise<void> {
     const { volumes, disk, clusterId, newId } = this.#input;

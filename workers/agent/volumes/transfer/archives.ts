@@ -52,7 +52,10 @@ export const exportArchive: VolumeOperation<"exportArchive"> = async (context, {
   throw programError("cannot read the data", { exitCode, errors: errors.map((line) => line.replace(" Warning:", "")) });
 };
 
-/** The top folder gets the owner and mode of the existing volume, unless the archive has an entry for it. */
+/**
+ * Unpacks an archive into a staging volume. The top folder gets the owner and mode of the existing volume, unless the
+ * archive has its own entry for that folder.
+ */
 export const importArchive: VolumeOperation<"importArchive"> = async (context, request) => {
   const { volume, staging, mayDeletePrevious } = request;
   if (mayDeletePrevious) await checkUnused(context, volume);

@@ -1,6 +1,6 @@
-// Describes and creates the staging volume, a temporary volume on the target node that receives a copy. For a replica
-// sync, it starts as hard links to the files of the previous replica. rsync replaces changed files by renaming, so the
-// previous replica never changes.
+// Describes and creates the staging volume, a temporary volume on the target node that receives a copy. When a replica
+// is synced, the staging volume is first filled with hard links to the files of the previous replica. rsync replaces a
+// changed file by renaming a new file over it, so the previous replica never changes.
 
 import { readFile, rm, stat, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
@@ -12,8 +12,9 @@ import { listFiles } from "./listing.ts";
 import { checkSpace } from "./volume-access.ts";
 
 /**
- * Lists the IDs of the staged folder and of the replica that it was linked from. It is written last, so a staging
- * volume without this file is incomplete or was created by an import or restore.
+ * This file lists the ID of the staging volume's folder, and the ID of the replica's folder if the files were
+ * hard-linked from there. It is written last. A staging volume without this file is therefore incomplete, or was
+ * created by an import or restore.
  */
 const FOLDER_IDS_FILE = "davit-folder-ids";
 

@@ -24,13 +24,14 @@ const ATTRIBUTE_OPTIONS = [
 ];
 
 /**
- * A staged file can be a hard link to the complete replica, so rsync must never change one in place. The `delete` step
- * therefore copies no attributes: it would give a folder's time to a staged file that has the folder's name.
+ * Returns rsync's options for one step. A file in the staging volume can be hard-linked to a file of the previous
+ * replica, so rsync must never change a file in place. The `delete` step therefore copies no attributes. If the source
+ * had replaced a file with a folder of the same name, rsync would otherwise set the folder's time on the staged file.
  */
 async function stepOptions(step: SendStep, sendList: string): Promise<readonly string[]> {
   if (step.kind === "delete")
     return "--recursive --links --devices --specials --delete --existing --ignore-existing --ignore-errors".split(" ");
-  // A list with files includes the top folder. An empty one does not.
+  // rsync updates the top folder only if the file list is not empty. For an empty list, send just that folder.
   if ((await stat(sendList)).size === 0) return [...ATTRIBUTE_OPTIONS, "--dirs", "--exclude=/*"];
   return [
     ...ATTRIBUTE_OPTIONS,

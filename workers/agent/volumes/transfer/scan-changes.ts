@@ -94,7 +94,7 @@ async function selectChangedFiles(
 export const saveListing: VolumeOperation<"saveListing"> = async (context, request) => {
   const workDir = await listingsDirOf(context, request);
   const keptNames = request.keep.map((id) => `${LISTING_PREFIX}${id}`);
-  // A listing that a power failure truncates only makes more files count as changed.
+  // A power failure may truncate the listing. That is harmless: the next scan just treats more files as changed.
   for (const name of await readdir(workDir))
     if (name !== "scanned" && !keptNames.includes(name)) await rm(`${workDir}/${name}`);
   await rename(`${workDir}/scanned`, `${workDir}/${LISTING_PREFIX}${request.folderId}`);
