@@ -75,7 +75,8 @@ function openPorts({ spec, options, composeName }: ServiceContext, exposure: Exp
   if (exposure === undefined || spec.template.networks.length === 0) return [];
   const hostPorts = spec.template.ports.filter(({ mode }) => mode === "host");
   const externalPorts = options.publish === "cluster-ip" ? [] : exposure.publishedPorts;
-  const routes = options.ingress.filter(({ service }) => service === composeName || service === spec.name);
+  const optionRoutes = options.ingress.filter(({ service }) => service === composeName || service === spec.name);
+  const routes = [...optionRoutes, ...(spec.ingress ?? [])];
   const tcpPorts = exposure.containerPorts.filter(({ protocol }) => protocol === "tcp");
   const routedPorts = routes.map(({ port }) => ({ target: port ?? tcpPorts[0]?.port ?? 0, protocol: "tcp" as const }));
   const portsByKey = new Map(

@@ -250,6 +250,14 @@ describe("networks", () => {
     ]);
   });
 
+  test("exported network policies open the port of a route in `x-davit.ingress`", () => {
+    const web = service("web", { template: on("front") });
+    const ingress = [{ host: "a.example.org", path: "/", port: 8123, tls: "off" } as const];
+    const routed = stackOf("shop", [{ ...web, ingress }], [networkOf("shop", "front")]);
+    const { manifests } = exported(routed, { networkPolicies: true });
+    expect(JSON.stringify(manifests.filter(({ kind }) => kind === "NetworkPolicy"))).toContain('"port":8123');
+  });
+
   test("with exported network policies, a service that is only on internal networks can reach nothing but DNS and the members of those networks", () => {
     const { manifests, notes } = exported(stack, { networkPolicies: true });
     expect(notes).toEqual([]);
