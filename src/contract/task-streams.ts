@@ -9,7 +9,7 @@ const jsonParam = (description: string) => z.exactOptional(z.string().max(65_536
 
 export const addOneOffTemplate = endpoint("POST /v1/stacks/{name}/run-templates", {
   summary:
-    "Takes a stack with one service, and returns an ID with which the run endpoint starts one container of it within a minute. Nothing is deployed",
+    "Creates a run template from a stack with one service, and returns its ID. Pass the ID to the run endpoint within a minute to start one container. Nothing is deployed",
   access: "deploy",
   params: z.object({ name: z.string().min(1).max(255) }),
   body: stackSpecSchema,

@@ -52,7 +52,7 @@ OPTIONS
   --address-pool CIDR      address range of the containers; each node gets a /24 of it (default: ${DEFAULT_POOL}); cannot be changed later
   --encryption MODE        between nodes: wireguard, or off on a trusted network (default: wireguard); cannot be changed later
   --mesh-port PORT         UDP port between nodes (default: ${DEFAULT_MESH_PORT}); cannot be changed later
-  --acme-directory URL     ACME server for public certificates: a URL, or production or staging of Let's Encrypt (default: production)
+  --acme-directory URL     ACME server for public certificates: a URL, or 'production' or 'staging' for Let's Encrypt (default: production)
   --acme-email ADDRESS     contact address for the ACME account
   --acme-ca FILE           CA certificate (PEM) of a private ACME server
   --acme-dns-hook PROGRAM  program that sets DNS records for the ACME challenge dns-01; wildcards need it. davit calls it with

@@ -10,7 +10,7 @@ import { formatValue } from "./manifest.ts";
 /** davit's defaults, which need no note. */
 const DEFAULT_MONITOR_MS = 5_000;
 const DEFAULT_RESTART_DELAY_MS = 1_000;
-const UNDO_HINT = "check it with kubectl rollout status, and return with kubectl rollout undo";
+const UNDO_HINT = "check the update with kubectl rollout status, and roll it back with kubectl rollout undo";
 
 /**
  * Adds the notes for one service. `isPinned` is true if its pod writes to a node-local volume that two pods must not
@@ -81,7 +81,7 @@ function noteStrategy({ spec, note }: ServiceContext): void {
   if (progressDeadlineMs !== undefined)
     note(
       `${key}.progress_deadline`,
-      `${progressDeadlineMs} ms: a late update only gets a condition (in a Deployment), and continues`,
+      `${progressDeadlineMs} ms: an update that misses the deadline continues; a Deployment only reports this in its status`,
       UNDO_HINT,
     );
   if (strategy === undefined) return;

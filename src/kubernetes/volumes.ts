@@ -200,7 +200,7 @@ function localPlan({ driverOpts }: VolumeSpec, name: string, note: AddNote): Vol
     const size = options.find((option) => option.startsWith("size="))?.slice("size=".length);
     note(
       "driver_opts",
-      "each pod has its own memory, while tasks of davit on one node share it",
+      "each pod gets its own tmpfs volume, but in davit the tasks on a node share one",
       "use tmpfs: in the service",
     );
     return { kind: "memory", size: size === undefined ? undefined : memorySize(size) };

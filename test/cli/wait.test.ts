@@ -200,7 +200,7 @@ describe("waiting for a change", () => {
     await backend.mutate(recordDataDeleted("shop_data", up, true));
     expect(await done).toBe(0);
     expect(cli.stderr).toMatch(
-      /removed volume shop_data still has data on down: the node is down: it is deleted when the node is back\n$/,
+      /removed volume shop_data still has data on down: the node is down: the data is deleted when the node is back\n$/,
     );
     expect(cli.stderr).not.toContain("data on up");
   });

@@ -17,7 +17,7 @@ import type { ApiDependencies } from "../dependencies.ts";
 import { iso, optionalField } from "../view-helpers.ts";
 import { volumeBackupView } from "./volume-backups.ts";
 
-const NODE_DOWN_REASON = "the node is down: it is deleted when the node is back";
+const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is back";
 
 /**
  * Builds the view of a volume. `replicas` and `replica` refer to per-replica volumes (one volume for each replica of a
@@ -180,7 +180,7 @@ function leftoverViews({ state, presence }: World): readonly VolumeDeletionView[
 function deletionDelayReason(world: World, volume: string, target: PendingDataDeletion): string {
   switch (deletionBlocker(world, volume, target)) {
     case "removed":
-      return "the node was removed: it is deleted when the host joins again";
+      return "the node was removed: the data is deleted when the host joins again";
     case "down":
       return NODE_DOWN_REASON;
     case "used":

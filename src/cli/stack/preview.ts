@@ -12,7 +12,7 @@ export const EXPIRES_FLAG = {
   parse: parseLifetime,
   optional: true,
   brief:
-    "make a new stack a preview, which is removed with its own volumes after this time; --expires never cancels the removal",
+    "make a new stack a preview, which is removed with its own volumes after this time; the value 'never' keeps the stack",
   placeholder: "TIME",
 } as const;
 

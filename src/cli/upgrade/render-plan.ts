@@ -22,5 +22,5 @@ export function renderPlan(step: keyof typeof COORDINATOR_STEP_LABELS, steps: re
     ["WHERE", "VERSION", "WHAT"],
     [["coordinator", "", COORDINATOR_STEP_LABELS[step]], ...rows],
   );
-  return `${table}\nNodes are changed one after the other. No container restarts. Only functions are updated, if their runtime changes.`;
+  return `${table}\nNodes are changed one after the other. Containers keep running, except that functions are updated if their runtime changes.`;
 }

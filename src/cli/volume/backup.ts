@@ -119,7 +119,8 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
       },
       force: {
         kind: "boolean",
-        brief: "also if the volume is empty, or new to a repository that has backups; keep may then remove those",
+        brief:
+          "back up even an empty volume, or a new volume whose repository has older backups; the keep setting may then delete those",
         default: false,
       },
       ...BACKUP_WAIT_FLAGS,

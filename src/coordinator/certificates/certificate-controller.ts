@@ -234,8 +234,8 @@ export class CertificateController extends Controller {
     const deadlineMs = clock.bootMs() + CHALLENGE_PROPAGATION_TIMEOUT_MS;
     while (laggingNodes(revision).length > 0 && clock.bootMs() < deadlineMs) await clock.sleep(POLL_INTERVAL_MS);
     const laggingMessages = laggingNodes(revision).map((node) => `${node} has not applied the challenge response`);
-    const errorMessages = [...networkErrors()].map(([node, reason]) => `${node}: ${reason}`);
-    return [...laggingMessages, ...errorMessages].map((message) => `; on ${message}`).join("");
+    const errorMessages = [...networkErrors()].map(([node, reason]) => `on ${node}: ${reason}`);
+    return [...laggingMessages, ...errorMessages].map((message) => `; ${message}`).join("");
   }
 }
 

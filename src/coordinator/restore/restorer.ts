@@ -216,7 +216,7 @@ async function queryAllNodes(
       if (connected === undefined || force) return results;
       if (clock.bootMs() - startedMs > LEASE_WAIT_MS)
         throw new DavitError("conflict", `cannot restore: a coordinator is connected to ${connected.node.name}`, {
-          hint: "stop that coordinator first. If you cannot, use --force: the nodes then leave it",
+          hint: "stop that coordinator first. If you cannot, use --force: the nodes then switch to the restored coordinator",
         });
       await clock.sleep(QUERY_RETRY_MS);
     }

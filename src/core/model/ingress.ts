@@ -37,7 +37,7 @@ export function hostProblem(host: string): string | undefined {
   if (/^\d+(\.\d+){3}$/.test(host)) return `'${truncated}' is an address: routes are by host name`;
   const urlHost = /^[a-z]+:\/\/([^/:]+)/i.exec(host)?.[1];
   if (urlHost !== undefined) return `'${truncated}' is a URL: write the host name alone, ${urlHost.toLowerCase()}`;
-  if (host.includes("/")) return `'${truncated}' has a path: write it in path`;
+  if (host.includes("/")) return `'${truncated}' contains a path: move it to the key 'path'`;
   if (host.includes(":")) return `'${truncated}' has a port: ingress answers on 80 and 443; write the name alone`;
   if (host !== host.toLowerCase()) return `'${truncated}' has capital letters: write ${truncated.toLowerCase()}`;
   const labels = host.replace(/^\*\./, "").split(".");

@@ -48,7 +48,7 @@ function checkMeshPort(facts: HostFacts, { mesh }: PreflightContext): readonly F
       where: "mesh",
       isBlocking: true,
       message: `a program on the host uses UDP port ${mesh.port}, which the nodes need for their connections`,
-      hint: `find it with ss -lnup 'sport = :${mesh.port}' and use another port for it: davit's port is the same on all nodes`,
+      hint: `find it with ss -lnup 'sport = :${mesh.port}' and move that program to another port: davit uses the same port on all nodes`,
     },
   ];
 }

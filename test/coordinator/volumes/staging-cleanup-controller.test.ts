@@ -38,7 +38,7 @@ test("a staging volume that no operation owns is listed while its node is down o
     volumeDeletionViews(context.worldOf(shop.world.state)).map(
       ({ volume, nodes }) => `${volume}: ${nodes[0]?.message}`,
     );
-  expect(listed()).toEqual([`${owned}: the node is down: it is deleted when the node is back`]);
+  expect(listed()).toEqual([`${owned}: the node is down: the data is deleted when the node is back`]);
   shop.world.presence.set(shop.other, "ready");
   failures = Infinity;
   await clock.advance(10_000);
