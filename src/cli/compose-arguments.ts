@@ -59,6 +59,7 @@ const UNSUPPORTED_FLAGS: Readonly<Record<string, Readonly<Record<string, string>
   },
   restart: { "-t": GRACE_PERIOD, "--no-deps": "only services with depends_on restart: true restart too" },
   stop: { "-t": GRACE_PERIOD },
+  top: { "--no-stream": "use --once", "--format": USE_JSON },
   start: { "--wait": "leave it out: davit waits unless you use --detach" },
   down: { "-t": GRACE_PERIOD, "--rmi": "nodes remove unused images by themselves" },
 };

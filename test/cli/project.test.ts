@@ -112,6 +112,7 @@ describe("finding the stack", () => {
     expect((await davit("stop -t 5")).stderr).toContain(
       "davit stop does not support -t\n  hint: set stop_grace_period",
     );
+    expect((await davit("stats --no-stream")).stderr).toContain("hint: use --once");
     expect((await davit("deploy --scale=web=2")).stderr).toContain("does not support --scale");
     expect(() => readUpOptions(["-d", "--build"], {})).toThrow(
       expect.objectContaining({ hint: "to start a Compose file, run davit deploy -d --build" }),
