@@ -148,7 +148,7 @@ function volumeTransports({ queue, clock, log }: HostOperationsInput, agents: Ag
   return {
     clusterId: clusterOf(queue.state).id,
     shell: (node) => createAgentShell(agents, node),
-    hasOperations: ({ id }) => hasVolumeOperations(queue.state, id),
+    supportsVolumeOperations: ({ id }) => hasVolumeOperations(queue.state, id),
     stream,
     pipe: createNodePipe({ ...pipeInput, stream }),
     operations: createVolumeOperations(agents),
@@ -170,7 +170,7 @@ function volumeDeleter(
 
 const PASSWORD_BYTES = 32;
 
-function backupInputOf(input: HostOperationsInput): Omit<VolumeBackupControllerInput, "hosts"> {
+function backupInputOf(input: HostOperationsInput): Omit<VolumeBackupControllerInput, "restic"> {
   const { random, unseal, sealSecret } = input;
   return {
     commandContext: commandContextFactory(input),

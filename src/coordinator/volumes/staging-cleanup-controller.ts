@@ -18,7 +18,7 @@ import type { VolumeClient } from "./volume-client.ts";
 const CHECK_INTERVAL_MS = 5_000;
 
 export type StagingCleanupControllerInput = {
-  readonly hosts: Pick<VolumeClient, "listStaging" | "removeStaging">;
+  readonly client: Pick<VolumeClient, "listStaging" | "removeStaging">;
   readonly supportsVolumeOperations: (node: Node) => boolean;
 };
 
@@ -83,14 +83,14 @@ export class StagingCleanupController extends Controller {
 
   async #cleanUp(node: Node, key: string, endedNames: readonly string[]): Promise<Retry | undefined> {
     const { queue } = this.context;
-    const { hosts } = this.#input;
+    const { client } = this.#input;
     const isUnowned = (name: string): boolean => !ownedStagingNames(queue.state, node.id).includes(name);
     let remainingNames = endedNames;
     try {
-      const names = await hosts.listStaging(node);
+      const names = await client.listStaging(node);
       for (const [index, name] of names.entries()) {
         remainingNames = names.slice(index).filter(isUnowned);
-        if (!isUnowned(name) || !(await hosts.removeStaging(node, name))) continue;
+        if (!isUnowned(name) || !(await client.removeStaging(node, name))) continue;
         const changeSet = new ChangeSet();
         changeSet.event({
           type: "node.staging_removed",

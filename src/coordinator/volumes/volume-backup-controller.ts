@@ -69,13 +69,13 @@ const PERMANENT_ERRORS: ReadonlySet<ErrorCode> = new Set([
  */
 const NO_VOLUME_ID = "listings";
 
-type ReadyStage = Extract<BackupReadiness, { kind: "proceed" }>;
+type ReadyBackup = Extract<BackupReadiness, { kind: "proceed" }>;
 /** `repositoryText` is the repository as the user wrote it. */
 type Target = BackupTarget & { readonly repositoryText: string };
 
 export type VolumeBackupControllerInput = {
   readonly commandContext: () => CommandContext;
-  readonly hosts: ResticClient;
+  readonly restic: ResticClient;
   readonly unseal: (sealed: string) => string;
   /** Generates a random password and returns it encrypted, as a secret with this name. */
   readonly newPassword: (name: string) => SecretValue;
@@ -102,10 +102,10 @@ export class VolumeBackupController extends Controller {
   /** Lists a volume's snapshots by running restic on the given node. */
   async snapshots(volumeId: VolumeId, nodeId: NodeId): Promise<readonly Snapshot[]> {
     const { queue, worldOf } = this.context;
-    const { hosts } = this.#input;
-    const stage = repositoryReadiness(worldOf(queue.state), backupOf(queue.state, volumeId), nodeId, "read");
-    if (stage.kind !== "proceed") throw new DavitError("unavailable", `list the backups: ${stage.reason}`);
-    return await hosts.snapshots(await this.#readTargetOf(stage), { withSizes: true });
+    const { restic } = this.#input;
+    const readiness = repositoryReadiness(worldOf(queue.state), backupOf(queue.state, volumeId), nodeId, "read");
+    if (readiness.kind !== "proceed") throw new DavitError("unavailable", `list the backups: ${readiness.reason}`);
+    return await restic.snapshots(await this.#readTargetOf(readiness), { withSizes: true });
   }
 
   /** Like `snapshots`, but takes the location of the backups, so the volume does not need to exist. */
@@ -113,7 +113,7 @@ export class VolumeBackupController extends Controller {
     const { queue, worldOf } = this.context;
     const route = checkRepositoryReachable(worldOf(queue.state), nodeId, source.repository);
     if (route.kind !== "proceed") throw new DavitError("unavailable", `list the backups: ${route.reason}`);
-    return await this.#input.hosts.snapshots(this.#sourceTarget(source, route, NO_VOLUME_ID), { withSizes: true });
+    return await this.#input.restic.snapshots(this.#sourceTarget(source, route, NO_VOLUME_ID), { withSizes: true });
   }
 
   /**
@@ -125,10 +125,13 @@ export class VolumeBackupController extends Controller {
     for (const record of queue.state.volumeBackup.values()) {
       const { id, run } = record;
       if (run === undefined) continue;
-      const stage = backupReadiness(worldOf(queue.state), record, run);
-      if (stage.kind !== "wait") this.jobs.run(id, () => this.#runStage(id, run, stage));
-      else if (run.message !== stage.reason)
-        this.jobs.run(`${id} waits`, async () => void (await queue.commit(recordWaitReason(id, run.id, stage.reason))));
+      const readiness = backupReadiness(worldOf(queue.state), record, run);
+      if (readiness.kind !== "wait") this.jobs.run(id, () => this.#runReady(id, run, readiness));
+      else if (run.message !== readiness.reason)
+        this.jobs.run(
+          `${id} waits`,
+          async () => void (await queue.commit(recordWaitReason(id, run.id, readiness.reason))),
+        );
     }
   }
 
@@ -142,9 +145,9 @@ export class VolumeBackupController extends Controller {
     for (const volume of state.volume.values()) {
       const [nodeId] = state.volumePin.get(volume.id)?.nodeIds ?? [];
       if (nodeId === undefined || !isRepositoryCheckDue(state, volume, nowMs)) continue;
-      const stage = repositoryReadiness(worldOf(state), backupOf(state, volume.id), nodeId, "write");
-      if (stage.kind === "proceed" && outdatedNodeOf(state, stage) === undefined)
-        this.jobs.run(`${volume.id} check`, () => this.#checkRepository(stage));
+      const readiness = repositoryReadiness(worldOf(state), backupOf(state, volume.id), nodeId, "write");
+      if (readiness.kind === "proceed" && outdatedNodeOf(state, readiness) === undefined)
+        this.jobs.run(`${volume.id} check`, () => this.#checkRepository(readiness));
     }
   }
 
@@ -152,10 +155,10 @@ export class VolumeBackupController extends Controller {
    * Checks the repository by listing its snapshots, and records the result. It does not create the repository, because
    * that would set its password, and the user may still want to choose one.
    */
-  async #checkRepository(stage: ReadyStage): Promise<undefined> {
+  async #checkRepository(readiness: ReadyBackup): Promise<undefined> {
     const { queue, clock } = this.context;
-    const { hosts, newPassword, commandContext } = this.#input;
-    const { volume } = stage;
+    const { restic, newPassword, commandContext } = this.#input;
+    const { volume } = readiness;
     const [before, key = ""] = [backupOf(queue.state, volume.id), repositoryCheckKey(queue.state, volume)];
     const repository = volume.backup?.repository ?? "";
     let failure: string | undefined;
@@ -165,7 +168,7 @@ export class VolumeBackupController extends Controller {
       const state = copyState(queue.state);
       if (volume.backup?.password === undefined)
         applyChanges(state, ensureDefaultPassword(state, newPassword(PASSWORD_SECRET), commandContext()).changes);
-      const snapshots = await hosts.snapshots(this.#targetOf(stage, state));
+      const snapshots = await restic.snapshots(this.#targetOf(readiness, state));
       const complete = snapshots.filter(({ isIncomplete }) => isIncomplete !== true);
       failure = foreignBackupsRefusal(before, { volume: volume.name, repository }, complete);
     } catch (error) {
@@ -175,11 +178,11 @@ export class VolumeBackupController extends Controller {
     await queue.commit(recordRepositoryCheck(before, { key, atMs: clock.nowMs(), ...(failure && { failure }) }));
   }
 
-  async #runStage(id: VolumeId, run: BackupRun, stage: BackupReadiness): Promise<Retry | undefined> {
+  async #runReady(id: VolumeId, run: BackupRun, readiness: BackupReadiness): Promise<Retry | undefined> {
     const { queue, log, clock } = this.context;
     try {
-      if (stage.kind !== "proceed") throw new DavitError("conflict", stage.reason);
-      await this.#execute(run, stage);
+      if (readiness.kind !== "proceed") throw new DavitError("conflict", readiness.reason);
+      await this.#execute(run, readiness);
       return undefined;
     } catch (error) {
       if (this.isStopped) return undefined;
@@ -191,38 +194,38 @@ export class VolumeBackupController extends Controller {
     }
   }
 
-  async #execute(run: BackupRun, stage: ReadyStage): Promise<void> {
+  async #execute(run: BackupRun, readiness: ReadyBackup): Promise<void> {
     const { queue, clock, worldOf } = this.context;
-    const { hosts, commandContext } = this.#input;
-    const { id, name } = stage.volume;
-    if (run.kind === "backup") return await this.#backUp(run, stage);
-    const target = await this.#readTargetOf(stage, run.source);
+    const { restic, commandContext } = this.#input;
+    const { id, name } = readiness.volume;
+    if (run.kind === "backup") return await this.#backUp(run, readiness);
+    const target = await this.#readTargetOf(readiness, run.source);
     if (run.kind === "verify") {
-      const verified = await hosts.verify(target);
+      const verified = await restic.verify(target);
       await queue.commit(recordVerification({ id, runId: run.id, nowMs: clock.nowMs(), ...verified }));
       return;
     }
-    const snapshot = await hosts.restore(target, name, run.snapshot ?? "latest", run.mayDeletePrevious);
+    const snapshot = await restic.restore(target, name, run.snapshot ?? "latest", run.mayDeletePrevious);
     const repository = target.name === name ? target.repositoryText : undefined;
     const staged = { id, runId: run.id, nowMs: clock.nowMs(), snapshot, repository };
     const isConnected = (nodeId: NodeId): boolean => worldOf(queue.state).presence.get(nodeId) === "ready";
     await queue.commit(recordRestoreStaged(staged, { isConnected, worldOf }, commandContext()));
   }
 
-  async #backUp(run: BackupRun, stage: ReadyStage): Promise<void> {
+  async #backUp(run: BackupRun, readiness: ReadyBackup): Promise<void> {
     const { queue, clock } = this.context;
-    const { hosts, commandContext, newPassword } = this.#input;
-    const { volume } = stage;
+    const { restic, commandContext, newPassword } = this.#input;
+    const { volume } = readiness;
     if (volume.backup?.password === undefined) {
       const value = newPassword(PASSWORD_SECRET);
       await queue.commit((state) => ensureDefaultPassword(state, value, commandContext()));
     }
     const { usedSettings: used, lastBackup } = backupOf(queue.state, volume.id);
-    const firstTarget = this.#targetOf(stage);
+    const firstTarget = this.#targetOf(readiness);
     const { repositoryText } = firstTarget;
-    if (used?.repository !== repositoryText) await hosts.create(firstTarget, [...queue.state.node.values()]);
+    if (used?.repository !== repositoryText) await restic.create(firstTarget, [...queue.state.node.values()]);
     const existingBytes = await this.#claimRepository(volume, firstTarget);
-    const outcome = await hosts.backUp(this.#targetOf(stage), {
+    const outcome = await restic.backUp(this.#targetOf(readiness), {
       hooks: backupHooksOf(queue.state, volume),
       keep: { ...volume.backup?.keep },
       refuseIfEmpty: run.isForced !== true && (existingBytes ?? lastBackup?.bytes ?? 0) > 0,
@@ -244,7 +247,7 @@ export class VolumeBackupController extends Controller {
     const { repositoryText: repository } = target;
     const before = backupOf(queue.state, id);
     if (before.usedSettings?.repository === repository && ownsRepository(before, repository)) return undefined;
-    const complete = (await this.#input.hosts.snapshots(target)).filter(({ isIncomplete }) => isIncomplete !== true);
+    const complete = (await this.#input.restic.snapshots(target)).filter(({ isIncomplete }) => isIncomplete !== true);
     const refusal = foreignBackupsRefusal(before, { volume: name, repository }, complete);
     if (refusal !== undefined) throw new DavitError("conflict", refusal);
     const newest = complete.at(-1);
@@ -256,23 +259,23 @@ export class VolumeBackupController extends Controller {
    * Returns the repository to read from. After a configuration change there may be two candidates; the first one that
    * has backups is used.
    */
-  async #readTargetOf(stage: ReadyStage, source?: BackupSource): Promise<Target> {
-    if (source !== undefined) return this.#sourceTarget(source, stage, stage.volume.id);
+  async #readTargetOf(readiness: ReadyBackup, source?: BackupSource): Promise<Target> {
+    if (source !== undefined) return this.#sourceTarget(source, readiness, readiness.volume.id);
     const { queue, worldOf } = this.context;
-    const volume = queue.state.volume.get(stage.volume.id) ?? stage.volume;
+    const volume = queue.state.volume.get(readiness.volume.id) ?? readiness.volume;
     const candidates = readableRepositoryCandidates(
       worldOf(queue.state),
       backupOf(queue.state, volume.id),
-      stage.node.id,
+      readiness.node.id,
       volume,
     );
-    if (candidates.length === 1) return this.#targetOf(stage);
+    if (candidates.length === 1) return this.#targetOf(readiness);
     const reasons: string[] = [];
     for (const { name, readiness: candidate } of candidates) {
       try {
         if (candidate.kind !== "proceed") throw new Error(candidate.reason);
         const target = this.#targetOf(candidate);
-        if ((await this.#input.hosts.snapshots(target)).length > 0) return target;
+        if ((await this.#input.restic.snapshots(target)).length > 0) return target;
         reasons.push(`${name}: it has no backups`);
       } catch (error) {
         reasons.push(`${name}: ${reasonOf(error)}`);
@@ -281,7 +284,7 @@ export class VolumeBackupController extends Controller {
     throw new DavitError("unavailable", reasons.join("; "));
   }
 
-  #targetOf({ volume, ...route }: ReadyStage, state = this.context.queue.state): Target {
+  #targetOf({ volume, ...route }: ReadyBackup, state = this.context.queue.state): Target {
     const record = backupOf(state, volume.id);
     const access = repositoryAccess(repositoryOf(volume, record) ?? "", volume);
     return this.#sourceTarget({ ...access, volume: volume.name }, route, volume.id, state);
@@ -289,7 +292,7 @@ export class VolumeBackupController extends Controller {
 
   #sourceTarget(
     source: BackupSource,
-    route: Omit<ReadyStage, "volume">,
+    route: Omit<ReadyBackup, "volume">,
     volumeId: string,
     state = this.context.queue.state,
   ): Target {

@@ -66,7 +66,7 @@ export type VolumeClientInput = CopyTransports & {
    * False if the node's agent is too old for volume operations. Shell scripts are then run through `stream` and `pipe`
    * instead.
    */
-  readonly hasOperations: (node: Node) => boolean;
+  readonly supportsVolumeOperations: (node: Node) => boolean;
   readonly stream: HostStream;
   readonly pipe: NodePipe;
 };

@@ -14,10 +14,10 @@ import type { VolumeStoreClient } from "./volume-store-client.ts";
 import { VolumeTransferController, type VolumeTransferControllerInput } from "./volume-transfer-controller.ts";
 
 export type VolumeClients = VolumeDeletionControllerInput & {
-  readonly volumes: VolumeTransferControllerInput["hosts"] & StagingCleanupControllerInput["hosts"];
+  readonly volumes: VolumeTransferControllerInput["client"] & StagingCleanupControllerInput["client"];
   readonly replicas: VolumeReplicaClient;
   readonly store: VolumeStoreClient;
-  readonly restic: VolumeBackupControllerInput["hosts"];
+  readonly restic: VolumeBackupControllerInput["restic"];
 };
 
 export type VolumeControllers = {
@@ -30,18 +30,18 @@ export type VolumeControllers = {
 export function createVolumeControllers(
   context: ControllerContext,
   { volumes, replicas, store, restic, deleteOn }: VolumeClients,
-  backupInput: Omit<VolumeBackupControllerInput, "hosts">,
+  backupInput: Omit<VolumeBackupControllerInput, "restic">,
 ): VolumeControllers {
-  const transfers = new VolumeTransferController(context, { hosts: volumes, store });
-  const backups = new VolumeBackupController(context, { ...backupInput, hosts: restic });
+  const transfers = new VolumeTransferController(context, { client: volumes, store });
+  const backups = new VolumeBackupController(context, { ...backupInput, restic });
   const supportsVolumeOperations = ({ id }: Node): boolean => hasVolumeOperations(context.queue.state, id);
   const all = [
     new VolumeDeletionController(context, { deleteOn }),
     transfers,
     backups,
-    new VolumeReplicaController(context, { hosts: replicas, store }),
+    new VolumeReplicaController(context, { client: replicas, store }),
     new VolumeInventoryController(context, { store, newIds: () => backupInput.commandContext().newId }),
-    new StagingCleanupController(context, { hosts: volumes, supportsVolumeOperations }),
+    new StagingCleanupController(context, { client: volumes, supportsVolumeOperations }),
   ];
   return { transfers, backups, all };
 }

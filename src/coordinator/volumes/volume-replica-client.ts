@@ -37,7 +37,7 @@ export type VolumeReplicaClient = {
 };
 
 export function createVolumeReplicaClient(input: VolumeClientInput): VolumeReplicaClient {
-  const { operations, hasOperations } = input;
+  const { operations, supportsVolumeOperations } = input;
   const legacy = createLegacyReplicaClient(input, MAX_PAUSE_MS);
   /** The digest of each volume after its last sync. `verify` compares the copy with it. */
   const digests = new Map<VolumeId, string>();
@@ -49,30 +49,30 @@ export function createVolumeReplicaClient(input: VolumeClientInput): VolumeRepli
   const namesOf = (volumes: readonly Volume[]): readonly string[] => volumes.map(({ name }) => name);
   return {
     sync: async (from, to, volume, isPaused, isSeparate = false) => {
-      if (![from, to].every(hasOperations)) return await legacy.sync(from, to, volume, isPaused);
+      if (![from, to].every(supportsVolumeOperations)) return await legacy.sync(from, to, volume, isPaused);
       const copy = { ...copyOf(from, to, volume), isReplica: !isSeparate };
       const { hasChanged, digest } = await runPass(input, copy, isPaused);
       digests.set(volume.id, digest);
       return hasChanged;
     },
     pause: async (from, volumes) => {
-      if (!hasOperations(from)) return await legacy.pause(from, volumes);
+      if (!supportsVolumeOperations(from)) return await legacy.pause(from, volumes);
       const request = { volumes: namesOf(volumes), limitMs: MAX_PAUSE_MS };
       pausesByNode.set(from.id, await operations.call(from, "pauseUsers", request));
     },
     resume: async (from, volumes) => {
-      if (!hasOperations(from)) return await legacy.resume(from, volumes);
+      if (!supportsVolumeOperations(from)) return await legacy.resume(from, volumes);
       const pause = pausesByNode.get(from.id);
       pausesByNode.delete(from.id);
       if (pause !== undefined) await operations.call(from, "resumeUsers", { ...pause, volumes: namesOf(volumes) });
     },
     verify: (from, to, volume) =>
-      [from, to].every(hasOperations)
+      [from, to].every(supportsVolumeOperations)
         ? verifyCopy(input, copyOf(from, to, volume), digests.get(volume.id))
         : legacy.verify(from, to, volume),
     activate: legacy.activate,
     discard: async (to, id) => {
-      if (!hasOperations(to)) return await legacy.discard(to, id);
+      if (!supportsVolumeOperations(to)) return await legacy.discard(to, id);
       await operations.call(to, "discardStaging", { staging: stagingName("copying", id) }).catch(() => undefined);
     },
   };

@@ -36,7 +36,7 @@ const MAX_PASSES = 4;
 const SHORT_PASS_MS = 2_000;
 
 export type VolumeReplicaControllerInput = {
-  readonly hosts: VolumeReplicaClient;
+  readonly client: VolumeReplicaClient;
   readonly store: VolumeStoreClient;
 };
 
@@ -100,7 +100,7 @@ export class VolumeReplicaController extends Controller {
       this.jobs.run(id, async () => {
         for (const volumeId of volumeIds)
           if (volumeReplicaOf(this.context.queue.state, volumeId)?.nodeId !== nodeId)
-            await this.#input.hosts.discard(node, volumeId);
+            await this.#input.client.discard(node, volumeId);
         this.#knownReplicas.delete(key);
         return undefined;
       });
@@ -132,7 +132,7 @@ export class VolumeReplicaController extends Controller {
       }
       await queue.commit(recordReplicaFailure(replica, { reason, isNodeFull: isNoSpaceError(error), nowMs }));
       if (queue.state.volumeReplica.get(replica.id)?.gaveUpAtMs === nowMs)
-        for (const { id } of volumes) await this.#input.hosts.discard(to, id);
+        for (const { id } of volumes) await this.#input.client.discard(to, id);
       return { reason };
     }
   }
@@ -177,7 +177,7 @@ export class VolumeReplicaController extends Controller {
       const source = stagedHistories?.find((history) => history.volume === volume.name);
       const replaces = state.volumePin.get(volume.id)?.staleNodeIds?.includes(to.id) === true;
       await (source === undefined
-        ? this.#input.hosts.activate(to, volume, { transferId: `${id}/${copiedAtMs}`, replaces })
+        ? this.#input.client.activate(to, volume, { transferId: `${id}/${copiedAtMs}`, replaces })
         : activateReplica(this.#input.store, state, { volume, to }, { kind: "copy", source, copiedAtMs }));
     }
   }
@@ -196,9 +196,9 @@ export class VolumeReplicaController extends Controller {
   /** Syncs the volumes to the replica's node, and returns the time of the snapshot. */
   async #sync(from: Node, to: Node, volumes: readonly Volume[], separateNames: readonly string[]): Promise<number> {
     const { clock } = this.context;
-    const { hosts } = this.#input;
+    const { client } = this.#input;
     const sync = (volume: Volume, isPaused: boolean): Promise<boolean> =>
-      hosts.sync(from, to, volume, isPaused, separateNames.includes(volume.name));
+      client.sync(from, to, volume, isPaused, separateNames.includes(volume.name));
     for (let pass = 1; pass <= MAX_PASSES; pass++) {
       const [startedMs, atMs] = [clock.bootMs(), clock.nowMs()];
       let hasChanged = false;
@@ -208,12 +208,12 @@ export class VolumeReplicaController extends Controller {
     }
     const atMs = clock.nowMs();
     try {
-      await hosts.pause(from, volumes);
+      await client.pause(from, volumes);
       for (const volume of volumes) await sync(volume, true);
     } finally {
-      await hosts.resume(from, volumes);
+      await client.resume(from, volumes);
     }
-    for (const volume of volumes) await hosts.verify(from, to, volume);
+    for (const volume of volumes) await client.verify(from, to, volume);
     return atMs;
   }
 }

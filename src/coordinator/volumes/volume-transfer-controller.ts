@@ -30,7 +30,7 @@ const MAX_PASSES = 4;
 const SHORT_PASS_MS = 5_000;
 
 export type VolumeTransferControllerInput = {
-  readonly hosts: Pick<VolumeClient, "checkMove" | "copy" | "discard" | "cleanUpSource">;
+  readonly client: Pick<VolumeClient, "checkMove" | "copy" | "discard" | "cleanUpSource">;
   readonly store: ActivationStore;
 };
 
@@ -82,7 +82,7 @@ export class VolumeTransferController extends Controller {
     const { state } = this.context.queue;
     const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
     if (from === undefined || to === undefined) return;
-    await this.#input.hosts.checkMove(from, to, volumesOf(state, transfer), (volume) => hasData(state, volume, to));
+    await this.#input.client.checkMove(from, to, volumesOf(state, transfer), (volume) => hasData(state, volume, to));
   }
 
   /** True while a job of a finished transfer still uses the temporary data of one of these volumes. */
@@ -118,7 +118,7 @@ export class VolumeTransferController extends Controller {
 
   async #execute(transfer: VolumeTransfer, stage: TransferAction, signal: AbortSignal): Promise<void> {
     const { queue, clock, worldOf } = this.context;
-    const { hosts } = this.#input;
+    const { client } = this.#input;
     const { state } = queue;
     const { id } = transfer;
     const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
@@ -133,7 +133,7 @@ export class VolumeTransferController extends Controller {
       const conflict = await this.#conflictOf(transfer);
       await queue.commit(conflict === undefined ? beginCutover(id, worldOf, clock.nowMs()) : endTransfer(id, conflict));
     } else {
-      if (from !== undefined) for (const volume of volumes) await hosts.copy(from, to, volume, true, signal);
+      if (from !== undefined) for (const volume of volumes) await client.copy(from, to, volume, true, signal);
       const keptNames = await activateTransfer(this.#input.store, queue.state, transfer, clock.nowMs());
       await queue.commit(completeTransfer(id, keptNames));
     }
@@ -152,12 +152,13 @@ export class VolumeTransferController extends Controller {
   /** Deletes the temporary data of a transfer that has completed, was cancelled or has failed for good. */
   async #cleanUp(transfer: VolumeTransfer, volumes: readonly Volume[]): Promise<undefined> {
     const { state } = this.context.queue;
-    const { hosts } = this.#input;
+    const { client } = this.#input;
     const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
     for (const volume of volumes) {
       // A later transfer of the volume may already use the same temporary locations.
-      if (from !== undefined && transferOf(state, volume.id)?.from !== from.id) await hosts.cleanUpSource(from, volume);
-      if (to !== undefined && transferOf(state, volume.id)?.to !== to.id) await hosts.discard(to, volume);
+      if (from !== undefined && transferOf(state, volume.id)?.from !== from.id)
+        await client.cleanUpSource(from, volume);
+      if (to !== undefined && transferOf(state, volume.id)?.to !== to.id) await client.discard(to, volume);
     }
     this.#needingCleanup.delete(transfer.id);
   }
@@ -170,12 +171,12 @@ export class VolumeTransferController extends Controller {
     signal: AbortSignal,
   ): Promise<void> {
     const { queue, clock } = this.context;
-    const { hosts } = this.#input;
+    const { client } = this.#input;
     for (let pass = 1; pass <= MAX_PASSES; pass++) {
       const startedMs = clock.bootMs();
       for (const volume of volumes) {
         if (!queue.state.volumeTransfer.has(id)) return;
-        await hosts.copy(from, to, volume, false, signal);
+        await client.copy(from, to, volume, false, signal);
       }
       // Always run a second pass. It has to replace the files that the services have changed, so it shows whether the
       // target has enough space for that.

@@ -17,7 +17,7 @@ const [from, to] = [new LocalNode("n1"), new LocalNode("n2")];
 const input = {
   ...localTransports(from, to),
   clusterId: "c",
-  hasOperations: () => true,
+  supportsVolumeOperations: () => true,
 } as unknown as VolumeClientInput;
 const [volumes, replicas] = [createVolumeClient(input), createVolumeReplicaClient(input)];
 const VOLUME = { id: "v1", name: "data", labels: {} } as Volume;

@@ -134,7 +134,7 @@ export class HistoryCluster {
       new VolumeInventoryController(this.context, { store, newIds: () => this.#newId }),
       new VolumeTransferController(this.context, {
         store,
-        hosts: {
+        client: {
           copy: (from, to, volume) => stage("incoming", from, to, volume),
           checkMove: done,
           discard: done,
@@ -143,7 +143,7 @@ export class HistoryCluster {
       }),
       new VolumeReplicaController(this.context, {
         store,
-        hosts: {
+        client: {
           sync: async (from, to, volume, _isPaused, isSeparate) => {
             this.syncs.push(isSeparate === true ? "separate" : "linked");
             await stage("copying", from, to, volume);

@@ -41,7 +41,7 @@ export function localHosts(...hosts: readonly LocalNode[]): VolumeClientInput {
   return {
     clusterId: "c",
     ...({} as Pick<VolumeClientInput, "operations" | "peerPipe">),
-    hasOperations: () => false,
+    supportsVolumeOperations: () => false,
     stream,
     shell,
     // As between real nodes, the data arrives even if the sender then fails.

@@ -20,7 +20,7 @@ test("a staging volume that no operation owns is listed while its node is down o
   let failures = 1;
   const controller = new StagingCleanupController(context, {
     supportsVolumeOperations: () => true,
-    hosts: {
+    client: {
       listStaging: async (node) => (node.id === shop.other ? [...names] : []),
       removeStaging: async (_node, name) =>
         failures-- > 0 ? Promise.reject(new Error("no answer")) : names.delete(name),
@@ -56,7 +56,7 @@ test("the staging volume of a restore that fails within a second is deleted", as
   const names = new Set<string>();
   const controller = new StagingCleanupController(context, {
     supportsVolumeOperations: () => true,
-    hosts: {
+    client: {
       listStaging: async (node) => (node.id === shop.other ? [...names] : []),
       removeStaging: async (_node, name) => names.delete(name),
     },

@@ -58,7 +58,7 @@ class Scenario {
       commandContext: () => commandContext(this.clock.nowMs()),
       unseal: (sealed) => unseal(KEY, sealed),
       newPassword: (name) => createSecretSealer(KEY)(name, new Uint8Array(randomBytes(8))),
-      hosts: {
+      restic: {
         create: async ({ repository }) => {
           if (repository.kind === "directory") this.repositories.add(repository.path);
         },

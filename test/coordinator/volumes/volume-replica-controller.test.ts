@@ -106,7 +106,7 @@ class Scenario {
 
   #start(): VolumeReplicaController {
     const store = agreeableStore(() => this.hosts.activate().then(() => ({})));
-    const part = new VolumeReplicaController(this.context, { hosts: this.hosts.port(), store });
+    const part = new VolumeReplicaController(this.context, { client: this.hosts.port(), store });
     part.start();
     return part;
   }

@@ -52,7 +52,7 @@ class Scenario {
       await new Promise(() => undefined);
     };
     const part = new VolumeTransferController(this.context, {
-      hosts: {
+      client: {
         checkMove: async () => {
           if (this.failing.check !== undefined) throw this.failing.check;
         },

@@ -63,7 +63,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "the partial data of an interrupted copy stays on its node",
     in: "StagingCleanupController.#cleanUp",
-    find: "await hosts.listStaging(node)",
+    find: "await client.listStaging(node)",
     replace: "[]",
     actions: ["move", "restore coordinator"],
   },
@@ -77,15 +77,15 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "a move skips its last pass",
     in: "VolumeTransferController.#execute",
-    find: "await hosts.copy(from, to, volume, true, signal);",
+    find: "await client.copy(from, to, volume, true, signal);",
     replace: ";",
     actions: ["move"],
   },
   {
     name: "a move takes a read error in its last pass for success",
     in: "VolumeTransferController.#execute",
-    find: "await hosts.copy(from, to, volume, true, signal);",
-    replace: "await hosts.copy(from, to, volume, true, signal).catch(() => undefined);",
+    find: "await client.copy(from, to, volume, true, signal);",
+    replace: "await client.copy(from, to, volume, true, signal).catch(() => undefined);",
     actions: ["move", "fail reads"],
   },
   {
