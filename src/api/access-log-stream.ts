@@ -34,7 +34,7 @@ async function sendAccessLog(
     const message =
       routes.length === 0
         ? `${service.name} has no ingress route, so there is no access log`
-        : `no route of ${service.name} has an access log: set access_log: true in its x-davit.ingress, and deploy it`;
+        : `no route of ${service.name} has an access log: set 'access_log: true' in the service's x-davit.ingress, and deploy again`;
     sink.send("note", { message });
     return;
   }

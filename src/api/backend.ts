@@ -106,8 +106,8 @@ export interface Backend {
   /** Stores the layers of images that were pushed to the cluster. */
   readonly blobs: BlobStore;
   /**
-   * Joins a host on behalf of `actor` and resolves with the node's id once it is ready. Rejects with DavitError.
-   * Aborting stops the join at its next step.
+   * Adds a host to the cluster on behalf of `actor`, and resolves with the node's id once it is ready. Rejects with
+   * DavitError. Aborting stops the join at its next step.
    */
   join(
     request: JoinRequest,

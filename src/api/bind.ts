@@ -228,14 +228,14 @@ function parseIfMatch({ req }: ApiContext, name: string, { ifMatch, method }: An
   const header = req.header("if-match");
   if (header === undefined || method === "GET") return undefined;
   if (!ifMatch)
-    throw new DavitError("invalid_input", `invalid If-Match: ${name} changes nothing that has an index`, {
+    throw new DavitError("invalid_input", `invalid If-Match: ${name} does not support this header`, {
       hint: "leave out the header",
     });
   if (header === "*") return "any";
   const match = /^(?:W\/)?"?(\d{1,15})"?$/.exec(header.trim());
   if (match === null)
     throw new DavitError("invalid_input", `invalid If-Match: '${header.slice(0, 80)}' is not an index`, {
-      hint: "send the ETag of the last answer",
+      hint: "send the ETag of the last response",
     });
   return Number(match[1]);
 }

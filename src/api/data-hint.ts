@@ -1,5 +1,6 @@
 // Builds the hint for a task that cannot run because its volume's data is unavailable. The task cannot move to another
-// node, so the usual hints about placement and lost nodes would mislead. Pure.
+// node, so the usual hints about placement and lost nodes would mislead. A volume's pin (`volumePin`) records which
+// nodes have its data and which have outdated copies. Pure.
 
 import { nodeName } from "../core/commands/volumes/volume-deletions.ts";
 import { engineCondition } from "../core/facts/nodes.ts";

@@ -75,7 +75,7 @@ export async function bridgeExec(
         }),
       )
     )
-      throw new DavitError("invalid_input", "exec: the connection could not become a websocket");
+      throw new DavitError("invalid_input", "exec: the connection could not be upgraded to a WebSocket");
   } catch (error) {
     release();
     stream?.destroy();
@@ -159,13 +159,13 @@ export function parseArgv(text: string): readonly string[] {
     value.every((item) => typeof item === "string")
   )
     return value;
-  throw new DavitError("invalid_input", `exec: argv must be a JSON list of 1 to ${MAX_ARGUMENTS} texts`);
+  throw new DavitError("invalid_input", `exec: argv must be a JSON list of 1 to ${MAX_ARGUMENTS} strings`);
 }
 
 export function parseEnv(text: string): Readonly<Record<string, string>> {
   const result = z.record(z.string().regex(/^[^=\0]+$/), z.string()).safeParse(parseJson(text));
   if (result.success) return result.data;
-  throw new DavitError("invalid_input", "exec: env must be a JSON object of variable names and texts");
+  throw new DavitError("invalid_input", "exec: env must be a JSON object that maps variable names to strings");
 }
 
 function parseJson(text: string): unknown {

@@ -52,7 +52,7 @@ export async function withImageDigests<Result>(
     const message = `cannot look for a newer ${lookup.image}: ${result.reason}`;
     if (pull && pinnedImages.has(lookup.image))
       throw new DavitError("unavailable", `${message}; nothing was deployed`, {
-        hint: "try again later, or leave out --pull to keep the images that run",
+        hint: "try again later, or leave out --pull to keep the current images",
       });
     // Without a digest, a node would run whatever it has under the tag, which may be an image that was rolled back.
     const fallback =
@@ -87,7 +87,7 @@ export async function checkImages(backend: Backend, stack: string | undefined): 
         ...view,
         latestDigest: result.digest,
         state: "unknown",
-        reason: "its version records no digest; davit deploy --pull records one",
+        reason: "the deployed version of the service records no digest; davit deploy --pull records one",
       };
     return { ...view, latestDigest: result.digest, state: result.digest === imageDigest ? "current" : "outdated" };
   });
@@ -105,7 +105,7 @@ async function resolveTag(backend: Backend, { image, refresh }: DigestLookup): P
   );
   const nodes = inspections.flat().toSorted((a, b) => Number(b.isPresent) - Number(a.isPresent));
   if (nodes.length === 0)
-    return { reason: "no node can ask its registry: the nodes are down, or their agents need davit upgrade" };
+    return { reason: "no node can query the image's registry: the nodes are down, or their agents need davit upgrade" };
   const localDigests = new Set(nodes.filter(({ isPresent }) => isPresent).map(({ digest }) => digest));
   if (!refresh && localDigests.has(undefined)) return { reason: LOCAL_IMAGE_REASON };
   // As in Docker, an image that a node already has is not updated. The registry is still asked for that image's digest,

@@ -41,7 +41,7 @@ export function ingressHandlers(deps: ApiDependencies): Handlers<typeof contract
       const record = backend.world().state.authority.get("internal");
       if (record === undefined)
         throw new DavitError("not_found", "the cluster has no internal CA yet", {
-          hint: "davit creates it for the first route with tls: internal",
+          hint: "davit creates it for the first route with 'tls: internal'",
         });
       return { certificatePem: record.certificatePem, notAfter: new Date(record.notAfterMs).toISOString() };
     },

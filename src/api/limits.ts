@@ -105,7 +105,7 @@ export class NodeStreamLimits {
 }
 
 function tooManyStreamsError(callerName: string, max: number): DavitError {
-  return new DavitError("too_many", `too many logs and commands: ${callerName} already has ${max} open`, {
+  return new DavitError("too_many", `too many log streams and exec sessions: ${callerName} already has ${max} open`, {
     hint: "close some `logs --follow` or `exec`",
   });
 }

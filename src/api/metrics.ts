@@ -23,7 +23,7 @@ type MetricFamily = {
 const INGRESS_FAMILIES: readonly MetricFamily[] = [
   counter(
     "requests",
-    "Requests that were routed to the service; connections, for routes by SNI",
+    "Requests that were routed to the service (SNI routes count connections instead)",
     (stats) => stats.requests,
   ),
   counter("received_bytes", "Bytes from clients", (stats) => stats.bytesIn),

@@ -73,7 +73,7 @@ function nodeRecordHandlers(deps: ApiDependencies) {
     "POST /v1/nodes/{ref}/check": async ({ params, query }) => {
       const [from, to] = [findNode(deps, params.ref), findNode(deps, query.peer)];
       if (from.id === to.id)
-        throw new DavitError("invalid_input", `cannot check ${from.name}: it is the same node at both ends`, {
+        throw new DavitError("invalid_input", `cannot check ${from.name}: a node cannot be checked against itself`, {
           hint: "name two nodes",
         });
       const measurement = await backend.measurePeer(from.id, to.id, query.throughput ?? false);

@@ -12,7 +12,7 @@ import type { Clock } from "../ports/clock.ts";
  * connection.
  */
 const LIFETIME_MS = 60_000;
-/** A template may have several megabytes of config files. */
+/** The number of stored templates is limited, because each may contain several megabytes of config files. */
 const MAX_TEMPLATES = 32;
 
 export class OneOffTemplates {

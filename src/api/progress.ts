@@ -107,7 +107,7 @@ function stopOutcome(world: World, tasks: readonly Task[]): Outcome {
       ok: true,
       message: stoppingMessage(remainingTasks.length - unreachableCount),
     };
-  const suffix = unreachableCount === 0 ? "" : "; tasks on nodes that cannot be reached stop when these are back";
+  const suffix = unreachableCount === 0 ? "" : "; tasks on nodes that cannot be reached stop when those nodes are back";
   return { state: "converged", done: true, ok: true, message: `stopped${suffix}` };
 }
 
@@ -134,7 +134,7 @@ function cannotBeStopped(world: World, task: Task): boolean {
 function deferredRemovalMessage(count: number): string {
   return count === 1
     ? "1 task on a node that cannot be reached is removed when the node is back"
-    : `${count} tasks on nodes that cannot be reached are removed when these are back`;
+    : `${count} tasks on nodes that cannot be reached are removed when those nodes are back`;
 }
 
 /** Whether the task is being stopped. It is first removed from load balancing, then its agent stops it. */

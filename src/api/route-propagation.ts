@@ -62,7 +62,7 @@ export class RoutePropagation {
         message: `${view.message}; ${names} did not apply the new routes within ${DEREGISTRATION_TIMEOUT_MS / 1_000} s`,
       };
     this.#isWaiting = true;
-    const waitSuffix = waitedMs < REPORT_ROUTE_WAIT_AFTER_MS ? "" : `; waiting for the routes of ${names}`;
+    const waitSuffix = waitedMs < REPORT_ROUTE_WAIT_AFTER_MS ? "" : `; waiting for ${names} to apply the new routes`;
     return { ...view, done: false, message: `${view.message}${waitSuffix}` };
   }
 }

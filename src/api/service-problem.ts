@@ -33,7 +33,7 @@ import { taskView } from "./tasks.ts";
 import { optionalField } from "./view-helpers.ts";
 
 const PLACEMENT_HINT =
-  "no node can take the task: change what the service asks for (replicas, constraints, resources, ports), or provide a node that has it";
+  "no node can take the task: change what the service asks for (replicas, constraints, resources, ports), or provide a node that meets these requirements";
 const EXIT_HINT = "read the task's logs, then correct the service's image, command or settings";
 
 /** The number of failures that counts as a crash loop. A few failures are normal while a task's dependencies start. */
@@ -182,7 +182,7 @@ export function exitProblem(
     return {
       cause: "ended",
       reason: `${name}: ${reason === "" ? CLEAN_EXIT_MESSAGE : reason}`,
-      hint: `run davit service restart ${service.name}. With restart: always in the Compose file, davit starts it again by itself`,
+      hint: `run davit service restart ${service.name}. With 'restart: always' in the Compose file, davit restarts the task automatically`,
       taskId: ended.id,
     };
   }

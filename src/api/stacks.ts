@@ -134,7 +134,10 @@ function stackViews(services: readonly ServiceView[], expiries: ReadonlyMap<stri
     .map(([name, members]) => stackView(name, members, expiries.get(name)));
 }
 
-/** "trial" is the canary or blue-green phase in which new tasks run beside the old tasks. */
+/**
+ * The states of a rollout that is in progress. "trial" is the canary or blue-green phase in which new tasks run beside
+ * the old tasks.
+ */
 const ROLLOUT_IN_PROGRESS_STATES: ReadonlySet<RolloutState | undefined> = new Set([
   "trial",
   "updating",

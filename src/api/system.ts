@@ -92,7 +92,7 @@ type StartQuery = { readonly since?: number; readonly last?: number };
 
 function validateStart({ since, last }: StartQuery): void {
   if (since === undefined || last === undefined) return;
-  throw new DavitError("invalid_input", "invalid request: since and last both say where to begin", {
+  throw new DavitError("invalid_input", "invalid request: 'since' and 'last' cannot be used together", {
     hint: "leave out one of them",
   });
 }
@@ -117,7 +117,7 @@ async function sendBackup(deps: ApiDependencies, actor: Actor): Promise<Response
   const { bytes, manifest } = await deps.backend.backup();
   const message = `${bytes.length} bytes, up to revision ${manifest.revision}`;
   await writeAuditEntry(deps, actor, "getBackup", "cluster", message).catch((error: unknown) =>
-    deps.options.log.error("cannot write the backup to the audit log", { actor: actor.name, reason: reasonOf(error) }),
+    deps.options.log.error("cannot record the backup in the audit log", { actor: actor.name, reason: reasonOf(error) }),
   );
   const name = `davit-${manifest.createdAt.replaceAll(/[-:]|\.\d+/g, "")}.tar.gz`;
   return new Response(bytes as Uint8Array<ArrayBuffer>, {

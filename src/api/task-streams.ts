@@ -59,7 +59,10 @@ function oneOffHandlers(deps: ApiDependencies) {
   return {
     "POST /v1/stacks/{name}/run-templates": ({ params: { name }, body, actor }) => {
       if (body.name !== name)
-        throw new DavitError("invalid_input", `cannot run in ${name}: the specification names stack '${body.name}'`);
+        throw new DavitError(
+          "invalid_input",
+          `cannot run a container in stack ${name}: the specification names stack '${body.name}'`,
+        );
       requireStackAccess(deps, actor, "service.run", name);
       const { secrets = [], source: _source, ...stack } = body;
       const template = { stack, secrets: sealSecrets(backend, `run a container of ${name}`, secrets) };

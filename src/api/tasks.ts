@@ -60,7 +60,7 @@ export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
       };
       if (env !== undefined && nodesWithoutOneOffs(backend.world().state).some(({ id }) => id === task.nodeId))
         throw new DavitError("not_supported", `the agent of ${view.node} is too old to set variables for a command`, {
-          hint: "run davit upgrade, or start the command with env NAME=value",
+          hint: "run davit upgrade, or prefix the command with 'env NAME=value'",
         });
       await writeAuditEntry(deps, actor, "task.exec", view.name, `runs ${argv[0] ?? ""} on ${view.node ?? "no node"}`);
       const node = task.nodeId === undefined ? undefined : backend.world().state.node.get(task.nodeId);

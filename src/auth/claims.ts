@@ -38,7 +38,7 @@ export function checkClaims(claims: Claims, expected: ExpectedClaims): void {
     throw unauthenticatedError("it is from another epoch");
   }
   if (expected.scope !== undefined && !scopesOf(claims).includes(expected.scope)) {
-    throw new DavitError("forbidden", `check token: it lacks the scope ${expected.scope}`);
+    throw new DavitError("forbidden", `token refused: it lacks the scope ${expected.scope}`);
   }
 }
 

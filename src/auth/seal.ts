@@ -33,7 +33,7 @@ export function unseal(key: Uint8Array, sealed: string): string {
       "storage_failed",
       "cannot decrypt stored data: it was encrypted with another key, or was altered",
       {
-        hint: "put the secret.key back that belongs to this database",
+        hint: "restore the secret.key file that belongs to this database",
         cause,
       },
     );

@@ -32,7 +32,7 @@ export function createVerifier(publicJwks: () => readonly string[]): Verifier {
         const payload = await verifiedClaims(token, importCached(jwk));
         if (payload !== undefined) return payload;
       }
-      throw new DavitError("unauthenticated", "verify token: not signed by a known key");
+      throw new DavitError("unauthenticated", "invalid token: not signed by a known key");
     },
   };
 }

@@ -41,7 +41,7 @@ export function inspectCertificate(
   if (hosts.length === 0)
     problems.push({
       where: "certificate",
-      message: "is for no host name: it has no DNS name in its subject alternative names",
+      message: "names no host: it has no DNS name in its subject alternative names",
     });
   if (Date.parse(leaf.validTo) <= nowMs) problems.push({ where: "certificate", message: `expired on ${leaf.validTo}` });
   const chain = chainOf(leaf, allCertificates);

@@ -112,7 +112,7 @@ function rootRoutes() {
       dashboard,
       lookup,
       node: commandGroup("manage nodes: add, drain, remove", NODE_COMMANDS),
-      stack: commandGroup("manage stacks, the services of Compose files", STACK_COMMANDS),
+      stack: commandGroup("manage stacks: the groups of services that Compose files define", STACK_COMMANDS),
       service: commandGroup("manage services: logs, scale, update, roll back", SERVICE_COMMANDS),
       rollout: commandGroup("control updates of services: pause, promote, abort", ROLLOUT_COMMANDS),
       function: commandGroup("run TypeScript files as services: deploy, dev, logs", FUNCTION_COMMANDS),

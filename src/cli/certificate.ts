@@ -44,7 +44,7 @@ type AddFlags = { readonly cert: string; readonly key: string };
 const certificateAdd = buildCommand<AddFlags, [string], CliContext>({
   docs: { brief: "add your own certificate; if NAME is a host name, that host uses it" },
   parameters: {
-    positional: oneRef("NAME", "host name, or a name that routes refer to"),
+    positional: oneRef("NAME", "a host name, or a name by which routes refer to the certificate"),
     flags: {
       cert: {
         kind: "parsed",

@@ -41,7 +41,10 @@ const UNSUPPORTED_FLAGS: Readonly<Record<string, Readonly<Record<string, string>
     "-w --watch": "run davit deploy --build after a change",
   },
   ps: { "-q --quiet --format --filter --status --no-trunc": USE_JSON, "--services": "use davit service ls" },
-  logs: { "--index": "name the task: davit service logs web.2", "--until": "use --since, and -t to see the times" },
+  logs: {
+    "--index": "name the task: davit service logs web.2",
+    "--until": "use --since, and add -t to see timestamps",
+  },
   exec: { "-d --detach": "start the command with sh -c 'COMMAND &'", "--privileged": SET_IN_FILE },
   run: {
     "-d --detach":
@@ -57,7 +60,10 @@ const UNSUPPORTED_FLAGS: Readonly<Record<string, Readonly<Record<string, string>
     "-L --follow-link": "name the target of the link",
     "--all": "leave it out: files are copied into all running tasks",
   },
-  restart: { "-t": GRACE_PERIOD, "--no-deps": "only services with depends_on restart: true restart too" },
+  restart: {
+    "-t": GRACE_PERIOD,
+    "--no-deps": "a dependent service restarts too only if its depends_on has 'restart: true'",
+  },
   stop: { "-t": GRACE_PERIOD },
   top: { "--no-stream": "use --once", "--format": USE_JSON },
   start: { "--wait": "leave it out: davit waits unless you use --detach" },
@@ -108,7 +114,7 @@ function withoutPullValue(args: readonly string[]): readonly string[] {
   const count = inlineValue === undefined ? 2 : 1;
   if (value === "never")
     throw new DavitError("invalid_input", "davit deploy does not support --pull never", {
-      hint: "set pull_policy: never in the Compose file",
+      hint: "set 'pull_policy: never' in the Compose file",
     });
   if (value === "always") return args.toSpliced(index, count, "--pull");
   return value === "missing" ? args.toSpliced(index, count) : args;

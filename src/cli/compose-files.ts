@@ -126,7 +126,7 @@ export async function loadCompose(
   findVolumes?: FindVolumes,
 ): Promise<LoadResult & { readonly directory: string }> {
   if (flags.name !== undefined && flags.name !== "" && !isStackName(flags.name))
-    throw new DavitError("invalid_input", `'${flags.name}' of --name is not a valid stack name`, {
+    throw new DavitError("invalid_input", `--name '${flags.name}' is not a valid stack name`, {
       hint: `${STACK_NAME_RULE}, such as my-shop`,
     });
   const source = await readInput(context, flags);

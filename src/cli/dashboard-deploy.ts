@@ -19,7 +19,7 @@ import { readSecrets } from "./stack/secrets.ts";
 /** The virtual directory that contains the uploaded files. */
 const UPLOAD_DIRECTORY = "/upload";
 const NOT_UPLOADED_MESSAGE =
-  "the dashboard reads nothing on this machine. Add it under 'More files', or use davit deploy for folders";
+  "the dashboard reads nothing on this machine. Add the file under 'More files', or use davit deploy for folders";
 const NEEDS_PROGRAM_MESSAGE = "needs a program on this machine, and the dashboard runs none: use davit deploy";
 
 /**
@@ -77,7 +77,7 @@ async function loadUpload(context: CliContext, { name, compose, variables, files
     name !== "" || Boolean(values["COMPOSE_PROJECT_NAME"]) || nonNull(get(loadResult.merged, "name")) !== undefined;
   if (loadResult.stack !== undefined && !isNamed)
     throw new DavitError("invalid_input", "the stack has no name", {
-      hint: "fill in 'Stack name', or add name: to the file",
+      hint: "fill in 'Stack name', or add a 'name' key to the file",
     });
   return { ...loadResult, warnings: [...warnings.map(toVariablesProblem), ...loadResult.warnings] };
 }

@@ -1,4 +1,5 @@
-// Defines the exit codes of commands and maps errors to them. They are documented in docs/cli.md. Pure.
+// Defines the exit codes of commands and maps errors to them. They are documented in docs/cli.md. `notConverged` means
+// that a task could not be placed or a rollout failed. Pure.
 
 import type { ErrorCode } from "../core/model/errors.ts";
 

@@ -59,7 +59,7 @@ const ingressStats = buildCommand<
 REJECTED  requests that a setting of the route blocked, such as a rate limit
 RETRIES   further attempts to connect to a container
 FAILED    requests without a reachable container or with an invalid response
-TIME      until the first byte of the response, and until its end: mean of the last 1024 requests`,
+TIME      time until the first byte of the response, and until its end: mean of the last 1024 requests`,
   },
   parameters: {
     positional: {
@@ -133,7 +133,7 @@ function statsCells(stats: TrafficStats): readonly string[] {
 const ingressLog = buildCommand<LogFlags, [string], CliContext>({
   docs: {
     brief: "show the access log of a service's routes",
-    fullDescription: `Shows the access log of a service's routes, if they have access_log: true.
+    fullDescription: `Shows the access log of a service's routes, if they have 'access_log: true'.
 
 Each line has the client, host name, "request", status, bytes sent, milliseconds until the first byte and until the end, and the container's address.
 The nodes keep the lines in their systemd journals (unit davit-ingress).`,

@@ -130,8 +130,8 @@ const jobHistory = buildCommand<{ readonly json: boolean }, [string], CliContext
 });
 
 /**
- * Renders the table of runs. `wanted` is the number of tasks that must complete; `missed` counts missed scheduled
- * times.
+ * Renders the table of runs. `wanted` is the number of tasks that must complete. `missed` counts missed scheduled
+ * times; the CAUSE column shows it as in "scheduled, for 3 more".
  */
 export function renderRuns(runs: readonly RunView[], nowMs: number): string {
   const rows = runs.map((run) => [

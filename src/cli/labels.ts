@@ -19,7 +19,7 @@ export function parseLabelChanges(texts: readonly string[]): Readonly<Record<str
   for (const text of texts) {
     const match = /^([^=\s]+)=(.*)$/.exec(text) ?? /^([^=\s]+)-$/.exec(text);
     if (match?.[1] === undefined)
-      throw new DavitError("invalid_input", `'${text}' is not a label: write key=value, or key- to remove one`);
+      throw new DavitError("invalid_input", `'${text}' is not a label: write 'key=value', or 'key-' to remove one`);
     changes[match[1]] = match[2] ?? null;
   }
   return changes;

@@ -117,7 +117,7 @@ const rolloutPromote = buildCommand<WaitFlags, [string], CliContext>({
 const rolloutHistory = buildCommand<{ readonly json: boolean }, [string], CliContext>({
   docs: {
     brief:
-      "list the versions of a service: who deployed them, what changed, and how the rollout ended; * marks those that run",
+      "list the versions of a service: who deployed them, what changed, and how the rollout ended; '*' marks the versions that are running",
   },
   parameters: {
     positional: oneService("SERVICE", "name, ID or start of the ID"),

@@ -20,14 +20,14 @@ const secretCreate = buildCommand<CreateFlags, [string, string?], CliContext>({
   docs: {
     brief: "create a secret that stacks share, or change its value",
     fullDescription:
-      "Without FILE, davit asks for the value. In a Compose file, declare the secret with external: true. --replace also updates the services that use it, and waits for them.",
+      "Without FILE, davit asks for the value. In a Compose file, declare the secret with 'external: true'. --replace also updates the services that use it, and waits for them.",
   },
   parameters: {
     positional: {
       kind: "tuple",
       parameters: [
         { parse: String, placeholder: "NAME", brief: "name of the secret" },
-        { parse: String, placeholder: "FILE", brief: "file with the value; - is standard input", optional: true },
+        { parse: String, placeholder: "FILE", brief: "file with the value; '-' reads standard input", optional: true },
       ],
     },
     flags: {
@@ -64,7 +64,8 @@ async function readValue(context: CliContext, name: string, file: string | undef
   if (file === "-") {
     const text = await context.readStdin();
     // Standard input is read as text, which would corrupt binary data.
-    if (text.includes("\u{FFFD}")) throw invalidInput("standard input is binary", "write it to a file, and name that");
+    if (text.includes("\u{FFFD}"))
+      throw invalidInput("standard input is binary", "write the value to a file, and pass that file instead");
     return new TextEncoder().encode(text);
   }
   const content = readDiskFile(resolve(context.cwd, file));

@@ -8,13 +8,13 @@ import { paintFor } from "./render/color.ts";
 import { renderControllers, renderProblems } from "./render/status.ts";
 
 const NO_NODES_HINT =
-  "Add one with davit node add. If you expected nodes, this is another coordinator: check DAVIT_HOST and davit context ls, and stop a davit up that runs beside the installed service";
+  "Add one with davit node add. If you expected nodes, you are connected to the wrong coordinator: check DAVIT_HOST and davit context ls, and stop any 'davit up' process that runs in addition to the installed service";
 
 export const status = buildCommand<{ readonly verbose: boolean; readonly json: boolean }, [], CliContext>({
   docs: {
     brief: "show the problems of the cluster, and what to do about them",
     fullDescription:
-      "Shows the problems of nodes, services, jobs, volumes, certificates and the coordinator, each with its reason and remedy. The exit code is 0 also if there are problems. With a token for one stack, it shows only the problems of that stack.",
+      "Shows the problems of nodes, services, jobs, volumes, certificates and the coordinator, each with its reason and remedy. The exit code is 0 even if there are problems. With a token for one stack, it shows only the problems of that stack.",
   },
   parameters: {
     flags: {

@@ -20,7 +20,7 @@ const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
       "Creates a token for remote access. Only the token goes to standard output, so you can write TOKEN=$(davit token create ci). A viewer can read everything, a deployer can also deploy, an admin can do everything.",
   },
   parameters: {
-    positional: oneRef("NAME", "name of the token, such as its user"),
+    positional: oneRef("NAME", "name of the token, such as the name of its user"),
     flags: {
       role: { kind: "enum", values: ["admin", "deployer", "viewer"], brief: "the token's role", default: "viewer" },
       stack: {
@@ -64,7 +64,7 @@ const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
 function parseLifetimeSeconds(text: string): number {
   const ms = durationMs(text);
   if (ms === undefined || ms < 1_000)
-    throw new DavitError("invalid_input", `'${text}' is not a duration: write 12h or 90d`);
+    throw new DavitError("invalid_input", `'${text}' is not a duration such as 12h or 90d`);
   return Math.floor(ms / 1_000);
 }
 

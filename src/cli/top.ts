@@ -42,7 +42,7 @@ REQ/S    requests through ingress routes; 5XX/S: failed requests
     flags: {
       tasks: { kind: "boolean", brief: "also show each task", default: false },
       sort: { kind: "enum", values: USAGE_ORDERS, brief: "order of services and tasks", default: "cpu" },
-      once: { kind: "boolean", brief: "print once, also on a terminal", default: false },
+      once: { kind: "boolean", brief: "print once, even on a terminal", default: false },
       json: JSON_FLAG,
     },
   },

@@ -41,7 +41,7 @@ export type WaitOptions = {
 const RECONNECT_INTERVAL_MS = 1_000;
 /** The maximum number of failed tasks that an error lists per service. They usually fail for the same reason. */
 const MAX_LISTED_FAILURES = 5;
-const UNSCHEDULABLE_HINT = "its tasks start as soon as a node can run them; davit status shows what to do";
+const UNSCHEDULABLE_HINT = "the service's tasks start as soon as a node can run them; davit status shows what to do";
 
 /** The flags of every command that waits. */
 export const WAIT_FLAGS = {

@@ -190,7 +190,7 @@ async function* progress(
   }
   if (signal?.aborted !== true)
     throw new DavitError("unavailable", "the coordinator closed the connection too early", {
-      hint: "changes that have started continue. See them with davit service ls",
+      hint: "changes that have already started will continue. See them with davit service ls",
     });
 }
 

@@ -185,7 +185,7 @@ class ExecOutput {
         "unavailable",
         `the connection closed before the command finished${reason === "" ? "" : `: ${reason}`}`,
         {
-          hint: "a command of davit exec may still run in its container. A container of davit run is stopped",
+          hint: "after 'davit exec', the command may still be running in its container. After 'davit run', davit stops the container",
         },
       ),
     );

@@ -76,7 +76,10 @@ function mergeAnchorDuplicates(problems: readonly Problem[]): readonly Problem[]
     const [first] = sortProblems(uses.length > 0 ? uses : group);
     const otherCount = new Set(uses.map(({ path }) => path)).size - 1;
     if (first === undefined || otherCount < 1) return first ?? [];
-    return { ...first, message: `${first.message} (and at ${otherCount} more, through an anchor)` };
+    return {
+      ...first,
+      message: `${first.message} (and in ${otherCount} more of the places that use this YAML anchor)`,
+    };
   });
 }
 

@@ -96,7 +96,7 @@ export function loadStack(input: LoadInput): LoadResult {
     reader.problem(
       merged.at,
       "",
-      "is in the format of Compose version 1: add services: as the first line, and indent the rest below it",
+      "is in the format of Compose version 1: add 'services:' as the first line, and indent the rest below it",
     );
     return toResult(reader, trail, merged, undefined);
   }

@@ -84,7 +84,9 @@ export const backUpVolume = endpoint("POST /v1/volumes/{ref}/backup", {
       repository: optional(shortText),
       node: optional(shortText),
       force: optional(
-        z.boolean().openapi({ description: "also if the volume is empty, or new to a repository that has backups" }),
+        z.boolean().openapi({
+          description: "back up even if the volume is empty, or if it is new and its repository has older backups",
+        }),
       ),
     })
     .openapi("BackUpVolumeRequest"),

@@ -67,7 +67,8 @@ export const addImage = endpoint("POST /v1/images", {
 });
 
 export const removeImage = endpoint("DELETE /v1/images/{name}", {
-  summary: "Removes a name and its images. Returns the images that are retained because services use them",
+  summary:
+    "Removes an image name and the images stored under it. Returns the images that are retained because services use them",
   access: "deploy",
   query: z.strictObject({ stack }),
   answer: z.array(imageSchema),

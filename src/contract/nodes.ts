@@ -245,7 +245,9 @@ const nodePatchSchema = z
     /**
      * The fingerprint of a new SSH host key of the node or of one of its jump hosts. The coordinator logs in to check it.
      */
-    hostKeyFingerprint: optional(z.string().regex(/^SHA256:[A-Za-z0-9+/]{43}$/, "must be SHA256: and 43 characters")),
+    hostKeyFingerprint: optional(
+      z.string().regex(/^SHA256:[A-Za-z0-9+/]{43}$/, "must be 'SHA256:' followed by 43 characters"),
+    ),
     /**
      * The address at which other nodes connect to this node's mesh interface. Null resets it to the node's SSH host.
      */
@@ -263,7 +265,8 @@ export const listNodes = endpoint("GET /v1/nodes", {
 });
 
 export const joinNode = endpoint("POST /v1/nodes", {
-  summary: "Joins a host over SSH: events `progress`, then `result` with the node or a problem",
+  summary:
+    "Adds a host to the cluster over SSH. Streams the events `progress`, then `result` with the node or a problem",
   access: "admin",
   body: joinRequestSchema,
   sends: "events",
@@ -332,7 +335,8 @@ export const confirmDead = endpoint("POST /v1/nodes/{ref}/confirm-dead", {
 });
 
 export const confirmUnknownHostDead = endpoint("POST /v1/unknown-hosts/{ref}/confirm-dead", {
-  summary: "Confirms that a host which joined after the restored backup is dead, so that volumes no longer wait for it",
+  summary:
+    "Confirms that an unknown host is dead, so that volumes no longer wait for it. A host is unknown if it joined after the restored backup was made",
   access: "admin",
 });
 

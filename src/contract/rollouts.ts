@@ -114,7 +114,8 @@ export const abortRollout = endpoint("POST /v1/rollouts/{ref}/abort", {
 });
 
 export const promoteRollout = endpoint("POST /v1/rollouts/{ref}/promote", {
-  summary: "Continues a canary or blue-green rollout; after the switch, removes the old tasks",
+  summary:
+    "Continues a canary or blue-green rollout; if a blue-green rollout has already switched the traffic, removes the old tasks",
   access: "deploy",
   ifMatch: true,
   answer: serviceSchema,

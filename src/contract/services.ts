@@ -296,7 +296,7 @@ export const getServiceLogs = endpoint("GET /v1/services/{ref}/logs", {
 });
 
 export const getLogs = endpoint("GET /v1/logs", {
-  summary: "Logs of several services together, by default of all: events `log` and `note`",
+  summary: "Combined logs of several services (default: all services): events `log` and `note`",
   access: "read",
   query: logQuery.extend({
     stack: z.exactOptional(z.string().max(255).openapi({ description: "only services of this stack" })),

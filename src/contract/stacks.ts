@@ -92,7 +92,7 @@ export const deployStack = endpoint("PUT /v1/stacks/{name}", {
       .optional()
       .openapi({
         description:
-          "makes a new stack a preview, which is removed with its own volumes after this many seconds. For an existing preview it sets a new time; `never` keeps the stack",
+          "makes a new stack a preview, which is removed with its own volumes after this many seconds. For an existing preview it sets a new expiry time; `never` keeps the stack",
       }),
   }),
   body: stackSpecSchema,
@@ -120,7 +120,7 @@ export const removeStack = endpoint("DELETE /v1/stacks/{name}", {
       .string()
       .max(65_536)
       .optional()
-      .openapi({ description: "names of volumes that stay, separated by commas" }),
+      .openapi({ description: "names of volumes to keep, separated by commas" }),
     dryRun: booleanParam("only show the plan"),
   }),
   answer: deploySchema,

@@ -131,7 +131,7 @@ export const getVersion = endpoint("GET /v1/version", {
 
 export const getEvents = endpoint("GET /v1/events", {
   summary:
-    "Follows new events, after `since` or Last-Event-ID; 410 if these are no longer stored. With `past`, only the stored events",
+    "Streams new events, starting after `since` or Last-Event-ID; responds with 410 if the requested events are no longer stored. With `past`, only the stored events",
   access: "read",
   query: z.strictObject({
     since: integerParam("sequence number of the last event seen"),
@@ -170,7 +170,10 @@ export const getRecovery = endpoint("GET /v1/recovery", {
 export const getProgress = endpoint("GET /v1/progress", {
   summary: "Follows the progress of services (`progress`) until all are done (`end`)",
   access: "read",
-  query: z.strictObject({ service: serviceIdsParam, waitMonitor: booleanParam("also wait for the monitor period") }),
+  query: z.strictObject({
+    service: serviceIdsParam,
+    waitMonitor: booleanParam("also wait until the monitoring period after an update has ended"),
+  }),
   answer: z.array(progressSchema),
   sends: "events",
 });

@@ -18,7 +18,7 @@ export const addOneOffTemplate = endpoint("POST /v1/stacks/{name}/run-templates"
 
 export const runOneOff = endpoint("GET /v1/services/{ref}/run", {
   summary:
-    "Runs one container with the service's image, environment, secrets, volumes and networks, over a WebSocket as for exec. It is removed when the connection closes",
+    "Runs one container with the service's image, environment, secrets, volumes and networks, over a WebSocket as for exec. The container is removed when the connection closes",
   access: "deploy",
   query: z.strictObject({
     argv: jsonParam("the command, as a JSON list of strings (default: the service's)"),

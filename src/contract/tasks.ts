@@ -144,7 +144,10 @@ const rebalanceSchema = z
         from: text,
         to: text,
         nodeId: text,
-        /** The reason for the move, such as "tasks of the same version: 3 there, 1 on n4". */
+        /**
+         * The reason for the move, such as "tasks of the same version: 3 there, 1 on n4", where "there" is the task's
+         * current node.
+         */
         why: text,
       }),
     ),

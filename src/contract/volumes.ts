@@ -21,7 +21,10 @@ const volumeSchema = z
     replicas: optional(z.array(text)),
     /** Set if the volume belongs to one replica of a service: the number of that replica. */
     replica: optional(z.int()),
-    /** The local folder that the volume replaces, as seen from the project's directory. Absent if there is none. */
+    /**
+     * Set if the volume is used in place of a folder on the user's machine: that folder's path, relative to the
+     * project's directory.
+     */
     folder: optional(text),
     /** Names of the nodes that have its data. */
     nodes: z.array(text),
@@ -44,21 +47,18 @@ const volumeSchema = z
     hold: optional(z.object({ reason: text, hint: text })),
     /** Set if the node in `nodes` no longer has the data, because it was deleted outside davit. */
     isMissing: optional(z.literal(true)),
-    /**
-     * Why no node can hold the volume replica (a second copy of the data) that `x-davit.copies` requests. Absent if a
-     * node can.
-     */
+    /** Why no node can hold the second copy of the data that `x-davit.copies` requests. Absent if a node can. */
     noCopyReason: optional(text),
     /**
      * Set if this volume holds the data that another volume had before an import or a restore. Gives the other volume's
      * name and the time at which its data was replaced.
      */
     replaced: optional(z.object({ volume: text, at: z.iso.datetime() })),
-    /** The volume replica (a second copy of the data on another node), if `x-davit.copies` asks for one. */
+    /** The second copy of the data, on another node, if `x-davit.copies` asks for one. */
     copy: optional(
       z.object({
         node: text,
-        /** The time of the snapshot that the replica holds. Absent until the first sync is complete. */
+        /** The time of the snapshot that the second copy holds. Absent until the first sync is complete. */
         at: optional(z.iso.datetime()),
         /** Why the last sync failed. Absent if it succeeded. */
         message: optional(text),
@@ -154,7 +154,7 @@ const networkSchema = z
 export type NetworkView = Infer<typeof networkSchema>;
 
 export const listVolumes = endpoint("GET /v1/volumes", {
-  summary: "All volumes, by name",
+  summary: "All volumes, sorted by name",
   access: "read",
   answer: z.array(volumeSchema),
 });
@@ -199,7 +199,7 @@ export const forgetVolume = endpoint("POST /v1/volumes/{ref}/forget", {
 
 export const useVolume = endpoint("POST /v1/volumes/{ref}/use", {
   summary:
-    "Brings stale data back: the volume's old copy on a node, or the replaced data that this volume holds. The data that was in use is kept",
+    "Switches back to older data: either the volume's old copy on a node, or data that was saved in this volume when an import or a restore replaced it. The data that was in use is kept",
   access: "deploy",
   ifMatch: true,
   body: z.strictObject({ node: optional(shortText) }).openapi("UseVolumeRequest"),
@@ -269,7 +269,7 @@ export const listVolumeDeletions = endpoint("GET /v1/volume-deletions", {
 });
 
 export const listNetworks = endpoint("GET /v1/networks", {
-  summary: "All networks, by name",
+  summary: "All networks, sorted by name",
   access: "read",
   answer: z.array(networkSchema),
 });

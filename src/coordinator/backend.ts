@@ -302,7 +302,7 @@ async function cleanHost(
 ): Promise<NodeRemoval> {
   const successor = nodesAtSameAddress(input.queue.state, node).find(({ joinedAtMs }) => joinedAtMs > node.joinedAtMs);
   if (successor !== undefined) {
-    const message = `the host at its address is node ${successor.name} now, so davit uninstalls nothing there`;
+    const message = `the host at this node's address has since joined as node ${successor.name}, so davit uninstalls nothing there`;
     report({ step: "remove", state: "skipped", message, elapsedMs: 0 });
     return { isCleaned: true, deleted: new Set() };
   }
@@ -326,7 +326,7 @@ function describeRemainingVolumes(state: State, volumes: readonly Volume[]): str
   });
   return [
     `the host keeps the data of ${descriptions.join(", ")}`,
-    "to use this data again, add the host again (davit node add). If it is gone for good, davit status shows what is left of each volume",
+    "to use this data again, add the host again (davit node add). If the host is gone for good, davit status shows what is left of each volume",
   ].join("; ");
 }
 
@@ -353,7 +353,7 @@ async function waitForDrain(
   let lastProgressMs = startedMs;
   const isLost = coordinator.worldOf(queue.state).presence.get(node.id) === "lost";
   const message = isLost
-    ? "it is lost; wait for it to return and stop its tasks (--force does not wait)"
+    ? "the node is lost; waiting for it to return and stop its tasks (--force does not wait)"
     : "move its tasks to other nodes";
   report({ step: "drain", state: "started", message, elapsedMs: 0 });
   for (;;) {
@@ -364,7 +364,7 @@ async function waitForDrain(
     if (remaining.every(({ desired }) => desired !== "running")) requireEngine(coordinator.worldOf(queue.state), node);
     const elapsedMs = clock.bootMs() - startedMs;
     if (remaining.length === 0)
-      return report({ step: "drain", state: "done", message: "no task is left on it", elapsedMs });
+      return report({ step: "drain", state: "done", message: "no task is left on the node", elapsedMs });
     if (remaining.length < minRemaining) {
       minRemaining = remaining.length;
       lastProgressMs = clock.bootMs();
@@ -374,7 +374,7 @@ async function waitForDrain(
         "timeout",
         `cannot remove ${node.name}: ${remaining.length} of its tasks are still there, and none has stopped for ${DRAIN_TIMEOUT_MS / 1_000} s`,
         {
-          hint: `see them with davit ps --node ${node.name}, or use --force to remove the node anyway`,
+          hint: `list these tasks with davit ps --node ${node.name}, or use --force to remove the node anyway`,
         },
       );
     }

@@ -101,9 +101,13 @@ export class CommitQueue {
     if (this.#closedError !== undefined) return Promise.reject(this.#closedError);
     if (this.#pending.length >= MAX_PENDING) {
       return Promise.reject(
-        new DavitError("unavailable", `cannot save the change: ${MAX_PENDING} others already wait for the disk`, {
-          hint: "the coordinator's disk is slow or does not respond: check its load, then try again",
-        }),
+        new DavitError(
+          "unavailable",
+          `cannot save the change: ${MAX_PENDING} other changes are already waiting for the disk`,
+          {
+            hint: "the coordinator's disk is slow or does not respond: check its load, then try again",
+          },
+        ),
       );
     }
     return new Promise<CommitResult<Result>>((resolve, reject) => {

@@ -1,5 +1,5 @@
 // Wires together the commit queue, the controllers and the node sessions, as in the diagram in docs/internals.md. It
-// makes no decisions itself.
+// makes no decisions itself. `votes` records which nodes have accepted or refused this coordinator.
 
 import type { CoordinatorPause } from "../core/lease/acceptance.ts";
 import { isLost, nodesBehind } from "../core/facts/nodes.ts";

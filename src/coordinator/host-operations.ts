@@ -1,5 +1,6 @@
 // Sets up the coordinator's operations on hosts, over SSH and through agents: joins, upgrades, removals, volume and
-// image handling, and calls such as logs and exec.
+// image handling, and calls such as logs and exec. An input named `hosts` is the client that a controller uses to send
+// requests to the nodes.
 
 import { clusterOf } from "../core/facts/nodes.ts";
 import { hasVolumeOperations } from "../core/facts/volume-transfers.ts";

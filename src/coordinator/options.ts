@@ -48,9 +48,9 @@ USAGE
 
 OPTIONS
   --data-dir DIR           directory for the state, the keys and the socket (default: ~/.local/share/davit)
-  --listen HOST:PORT       address of the HTTP API for clients with a token, or off (default: ${DEFAULT_LISTEN})
+  --listen HOST:PORT       address of the HTTP API for clients with a token, or 'off' (default: ${DEFAULT_LISTEN})
   --address-pool CIDR      address range of the containers; each node gets a /24 of it (default: ${DEFAULT_POOL}); cannot be changed later
-  --encryption MODE        between nodes: wireguard, or off on a trusted network (default: wireguard); cannot be changed later
+  --encryption MODE        between nodes: 'wireguard', or 'off' on a trusted network (default: wireguard); cannot be changed later
   --mesh-port PORT         UDP port between nodes (default: ${DEFAULT_MESH_PORT}); cannot be changed later
   --acme-directory URL     ACME server for public certificates: a URL, or 'production' or 'staging' for Let's Encrypt (default: production)
   --acme-email ADDRESS     contact address for the ACME account
@@ -168,7 +168,7 @@ function readMesh(values: {
   const { encryption, "mesh-port": port } = values;
   if (encryption !== undefined && encryption !== "wireguard" && encryption !== "off")
     throw new DavitError("invalid_input", `'${encryption}' is not valid for --encryption`, {
-      hint: "use wireguard, or off if the nodes are on a trusted network",
+      hint: "use 'wireguard', or 'off' if the nodes are on a trusted network",
     });
   const meshPort = port === undefined ? undefined : Number(port);
   if (meshPort !== undefined && !(Number.isSafeInteger(meshPort) && meshPort >= 1 && meshPort <= 65_535))

@@ -113,7 +113,7 @@ export class BlobStore implements BlobSource {
     if (size > sizeBytes || hash.digest("hex") !== hexOf(digest)) {
       await rm(path);
       throw new DavitError("invalid_input", `the uploaded data does not have the size and digest of ${digest}`, {
-        hint: "push the image again: this layer starts from its beginning",
+        hint: "push the image again: the upload of this layer restarts from the beginning",
       });
     }
     await file.sync();

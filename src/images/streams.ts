@@ -55,7 +55,7 @@ export async function* readRange(file: FileHandle, start: number, end: number): 
   for (let position = start; position < end;) {
     const chunk = Buffer.allocUnsafe(Math.min(CHUNK_BYTES, end - position));
     const { bytesRead } = await file.read(chunk, 0, chunk.length, position);
-    if (bytesRead === 0) throw new DavitError("storage_failed", "a file of the image is shorter than it was");
+    if (bytesRead === 0) throw new DavitError("storage_failed", "a file of the image is shorter than expected");
     position += bytesRead;
     yield chunk.subarray(0, bytesRead);
   }

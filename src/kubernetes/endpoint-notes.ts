@@ -9,7 +9,11 @@ export function noteEndpoint({ spec, note }: ServiceContext): void {
   if (endpointMode === "dnsrr")
     note("deploy.endpoint_mode", "dnsrr: its Service has an address of its own", "set clusterIP: None in the Service");
   if (balance === "client")
-    note("x-davit.balance", "client: connections are spread at random", "set sessionAffinity: ClientIP in the Service");
+    note(
+      "x-davit.balance",
+      "'client' has no effect: connections are spread at random",
+      "set sessionAffinity: ClientIP in the Service",
+    );
   if (drainMs !== undefined)
     note(
       "x-davit.drain",
@@ -28,7 +32,7 @@ export function noteEndpoint({ spec, note }: ServiceContext): void {
     note(
       "links",
       `in Kubernetes, the name '${name}' does not lead to ${service}`,
-      `add a Service named ${name}, or call it by its own name`,
+      `add a Service named ${name}, or use the linked service's own name`,
     );
   if (policy === undefined) return;
   const callers = policy.map(({ from, ports }) => {

@@ -55,6 +55,6 @@ function noteUnsupportedPlaceholders({ note }: ServiceContext, name: string, pla
     note(
       "environment",
       `${name}: ${[...new Set(placeholders)].join(", ")} is not filled in`,
-      "use only Node.Hostname, Service.Name, Task.ID and Task.Name, and none of them in a Secret",
+      "use only the placeholders Node.Hostname, Service.Name, Task.ID and Task.Name, and none of them in a Secret",
     );
 }

@@ -153,7 +153,7 @@ class PodMountsBuilder {
       note(
         "volumes",
         `${mount.target}: '${mount.subpath}' is not a path inside the volume`,
-        "write it without / and ..",
+        "write it without a leading '/' and without '..'",
       );
     if (mount.noCopy !== true && plan.kind === "claim" && !mount.readOnly)
       note(
@@ -187,7 +187,7 @@ class PodMountsBuilder {
     const { note, spec } = this.#context;
     const { source, target, readOnly, propagation } = mount;
     if (!isSafePath(source)) {
-      note("volumes", `${source}: Kubernetes accepts only absolute paths without ..`, "write the resulting path");
+      note("volumes", `${source}: Kubernetes accepts only absolute paths without '..'`, "write the resulting path");
       return;
     }
     if (placeholdersIn(source).length > 0)
@@ -246,7 +246,7 @@ class PodMountsBuilder {
     this.#context.note(
       key,
       `${target} belongs to root, not to ${uid}:${gid}: ${object} has no owner`,
-      "make it readable for all, or for a group of group_add",
+      "make the file readable by everyone, or by a group listed in group_add",
     );
   }
 

@@ -135,7 +135,11 @@ function noteNetworks({ stack, options, services, noteAdderFor }: StackContext):
         "allow them with a NetworkPolicy, or do not use --network-policies",
       );
     if (network.internal && !options.networkPolicies)
-      note("internal", "its services can connect to everything", "export with --network-policies");
+      note(
+        "internal",
+        "in Kubernetes, the services on this network can connect to everything",
+        "export with --network-policies",
+      );
   }
   if (options.networkPolicies) return;
   const networkSets = services.map(networksOf).filter((networks) => networks.size > 0);

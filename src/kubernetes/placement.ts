@@ -21,8 +21,8 @@ export function placementOf(context: ServiceContext, colocationGroups: readonly 
   if (placement.strategy === "binpack")
     context.note(
       "x-davit.strategy",
-      "binpack: the cluster's scheduler decides",
-      "give it a profile with MostAllocated",
+      "'binpack' has no effect: the Kubernetes scheduler chooses the nodes",
+      "give the scheduler a profile with MostAllocated",
     );
   const constraints = placement.constraints.flatMap((constraint) => requirementOf(constraint, context.note) ?? []);
   const platforms = placement.platforms.map(platformRequirements);

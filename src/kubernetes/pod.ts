@@ -147,9 +147,17 @@ function dnsFieldsOf({ spec, note, name }: ServiceContext, isStateful: boolean):
       "pass the name in an environment variable",
     );
   else if (hostname !== undefined && !isValidName)
-    note("hostname", `'${hostname}' is not a valid name of a pod`, "use letters, digits and -, the first a letter");
+    note(
+      "hostname",
+      `'${hostname}' is not a valid name of a pod`,
+      "use letters, digits and '-', starting with a letter",
+    );
   if (dns.length > 0)
-    note("dns", "is used only after the cluster's own DNS server", "forward its zones in the configuration of CoreDNS");
+    note(
+      "dns",
+      "these servers are used only after the cluster's own DNS server",
+      "forward their zones in the configuration of CoreDNS",
+    );
   if (dns.length > MAX_NAMESERVERS || dnsSearch.length > MAX_SEARCHES)
     note(
       "dns",

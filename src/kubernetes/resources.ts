@@ -114,12 +114,12 @@ function gpusOf({ driver, count, ids, capabilities, options }: DeviceRequest, no
   if (ids !== undefined && ids.length > 0) {
     note(
       "gpus",
-      `Kubernetes cannot assign the devices ${ids.join(", ")}: it chooses ${ids.length}`,
+      `Kubernetes cannot assign the devices ${ids.join(", ")}: it chooses any ${ids.length} of a node's GPUs`,
       "choose nodes by label",
     );
     return ids.length;
   }
   if (count !== undefined && count >= 0) return count;
-  note("gpus", "Kubernetes has no 'all': the export requests one", "set a count");
+  note("gpus", "Kubernetes cannot request 'all' GPUs: the export requests one GPU", "set a count");
   return 1;
 }

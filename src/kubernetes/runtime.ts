@@ -18,7 +18,11 @@ const UNSUPPORTED_OPTIONS: { readonly [Name in keyof RuntimeOptions]?: NoteParts
   oomScoreAdj: ["oom_score_adj", "the kubelets decide it", QOS_HINT],
   deviceCgroupRules: ["device_cgroup_rules", "a pod has none", "use a device plugin"],
   blkio: ["blkio_config", "a pod has no limits on block devices", "choose a storage class with limits"],
-  cpuShares: ["cpu_shares", "they follow from the CPUs that are reserved", "give deploy.resources.reservations.cpus"],
+  cpuShares: [
+    "cpu_shares",
+    "Kubernetes derives CPU shares from the reserved CPUs",
+    "give deploy.resources.reservations.cpus",
+  ],
   cpuRealtimePeriodUs: ["cpu_rt_period", "a pod has no realtime budget", NODES_HINT],
   cpuRealtimeRuntimeUs: ["cpu_rt_runtime", "a pod has no realtime budget", NODES_HINT],
   cpuset: [
@@ -46,7 +50,7 @@ export function noteRuntime({ spec, note }: ServiceContext): void {
   if (devices.length > 0)
     note(
       "devices",
-      `${formatValue(devices)}: a pod cannot have single devices`,
+      `${formatValue(devices)}: a pod cannot be given individual devices`,
       "use a device plugin, or make the service privileged",
     );
 }
@@ -74,7 +78,7 @@ function namespaceNotes({ networkMode, runtime }: ContainerSpec): readonly NoteP
   const { pidMode, ipcMode, utsMode, usernsMode, cgroupNamespace } = runtime;
   const notes: NoteParts[] = [];
   const noteMode = (key: string, mode: string): void =>
-    void notes.push([key, `'${mode}' is not possible in Kubernetes`, "use host, or remove it"]);
+    void notes.push([key, `'${mode}' is not possible in Kubernetes`, "use 'host', or remove the option"]);
   if (pidMode !== undefined && pidMode !== "host") noteMode("pid", pidMode);
   if (ipcMode !== undefined && !["host", "private", "shareable"].includes(ipcMode)) noteMode("ipc", ipcMode);
   if (usernsMode !== undefined && usernsMode !== "host") noteMode("userns_mode", usernsMode);

@@ -66,7 +66,8 @@ function distinctPorts(
   const byKey = new Map<string, PublishedPort>();
   for (const port of publishedPorts) {
     const key = keyOf(port);
-    if (byKey.has(key)) note("ports", `${key} is published twice: the export does it once`, "publish it once");
+    if (byKey.has(key))
+      note("ports", `${key} is published twice: the export publishes it only once`, "publish it once");
     else byKey.set(key, port);
   }
   return [...byKey.values()];
@@ -211,7 +212,7 @@ function aliasesOf(stack: StackContext, context: ServiceContext): readonly strin
     context.note(
       "networks.aliases",
       isDnsLabel(alias) ? `'${alias}' is the name of another Service` : `'${alias}' is not a valid name of a Service`,
-      "use another alias: letters, digits and -, the first a letter",
+      "use another alias: letters, digits and '-', starting with a letter",
     );
     return [];
   });

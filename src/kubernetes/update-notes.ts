@@ -26,7 +26,7 @@ export function noteUpdate(context: ServiceContext, isPinned: boolean): void {
   if (spec.template.onLeaseLost === "stop")
     note(
       "x-davit.on_lease_lost",
-      `pods on a disconnected node keep running, also after ${formatSeconds(spec.template.leaseMs)}`,
+      `pods on a disconnected node keep running, even after ${formatSeconds(spec.template.leaseMs)}`,
       "fence the node",
     );
   if (spec.replaceAfterMs !== undefined)
@@ -138,14 +138,14 @@ function noteRestart({ spec, note }: ServiceContext, isJob: boolean): void {
     note(
       key,
       `condition ${condition}: the pods of a ${workloadKindOf(spec)} are always restarted`,
-      "make it a job if it ends",
+      "make the service a job if it is meant to exit",
     );
   if (!isJob && maxAttempts > 0)
     note(`${key}.max_attempts`, `${maxAttempts}: pods are restarted without a limit`, "watch for CrashLoopBackOff");
   if (delayMs !== DEFAULT_RESTART_DELAY_MS)
     note(`${key}.delay`, `${delayMs} ms: the kubelets wait 10 s at first and up to 5 min`, "remove it");
   if (windowMs > 0)
-    note(`${key}.window`, `${windowMs} ms: the kubelets reset the count after ten minutes`, "remove it");
+    note(`${key}.window`, `${windowMs} ms: the kubelets reset the restart count after ten minutes`, "remove it");
 }
 
 function workloadKindOf({ mode }: ServiceSpec): string {

@@ -31,7 +31,11 @@ export type NfsShare = {
   readonly mountOptions: readonly string[];
 };
 
-/** Returns a plan for each mounted volume, by full volume name. */
+/**
+ * Returns a plan for each mounted volume, by full volume name. The `users` of a volume are the services that mount it.
+ * `noteAdderFor` returns a function that adds a note for the person who runs the export: a field, the problem with it,
+ * and what to do.
+ */
 export function planVolumes(
   stack: StackSpec,
   noteAdderFor: (subject: string) => AddNote,
@@ -91,7 +95,11 @@ function planOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[],
       "use a program such as Velero",
     );
   if (volume.external) {
-    note("external", `a claim named ${name} must exist already`, "create the claim, or remove external:");
+    note(
+      "external",
+      `a claim named ${name} must exist already`,
+      "create the claim, or remove 'external' from the volume",
+    );
     const isPinned = isPinnedVolume(volume);
     return {
       kind: "claim",
@@ -115,7 +123,7 @@ function planOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[],
     note(
       "nodes",
       "a global service mounts it, so each node needs its own: it becomes a directory on the node",
-      "use a driver for local volumes of your cluster, if it has one",
+      "use your cluster's driver for local volumes, if it has one",
     );
     return { kind: "directory", path: `/var/lib/davit/volumes/${volume.name}`, isCreated: true };
   }
@@ -201,7 +209,7 @@ function localPlan({ driverOpts }: VolumeSpec, name: string, note: AddNote): Vol
     note(
       "driver_opts",
       "each pod gets its own tmpfs volume, but in davit the tasks on a node share one",
-      "use tmpfs: in the service",
+      "use 'tmpfs' in the service",
     );
     return { kind: "memory", size: size === undefined ? undefined : memorySize(size) };
   }
@@ -224,7 +232,11 @@ function nfsPlan(
   const server = options.find((option) => option.startsWith("addr="))?.slice("addr=".length) ?? "";
   const path = device.replace(/^[^:/]*:/, "");
   if (server === "" || !isSafePath(path)) {
-    note("driver_opts", "the address of the NFS share is incomplete", "set o: addr=SERVER and device: ':/path'");
+    note(
+      "driver_opts",
+      "the address of the NFS share is incomplete",
+      "set 'o' to 'addr=SERVER' and 'device' to ':/path'",
+    );
     return undefined;
   }
   const rest = options.filter((option) => !/^addr=|^(ro|rw)$/.test(option));

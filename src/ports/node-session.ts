@@ -6,7 +6,10 @@ import type { AgentFrame, CoordinatorFrame } from "../core/protocol/frames.ts";
 /** An open control stream, which delivers frames in order until it closes. */
 export interface ControlStream {
   send(frame: CoordinatorFrame): void;
-  /** True while a large frame is waiting to be written. Sending another large frame then closes the stream as stuck. */
+  /**
+   * True while a large frame is waiting to be written. If another large frame is sent during that time, the stream
+   * counts as stuck and is closed.
+   */
   readonly isFull?: boolean;
   /** Sets the listener for incoming frames, which arrive in order. Call it before anything is read. */
   onFrame(listener: (frame: AgentFrame) => void): void;

@@ -7,8 +7,8 @@ import type { MutableState } from "../core/model/world.ts";
 import type { Epoch, EpochChain } from "../core/model/lease.ts";
 
 /**
- * The record must have this index, which is its version number (0: it must not exist). Otherwise the whole commit fails
- * with `out_of_sequence`.
+ * A condition for a commit: the record's version number must equal `index`. An `index` of 0 means that the record must
+ * not exist. If the condition is not met, the whole commit fails with `out_of_sequence`.
  */
 export type Precondition = { readonly kind: RecordKind; readonly id: string; readonly index: number };
 

@@ -61,7 +61,7 @@ function parseKey(text: string): ParsedKey {
     const isEncrypted = /passphrase|encrypted/i.test(reason);
     throw new DavitError("invalid_input", `cannot read the SSH key: ${reason}`, {
       hint: isEncrypted
-        ? "load the key into ssh-agent (ssh-add), and do not name its file"
+        ? "load the key into ssh-agent (ssh-add), and do not pass the key file to davit"
         : "use a private key in PEM or OpenSSH format",
     });
   }

@@ -127,7 +127,7 @@ async function forward(from: Connection, target: SshTarget, timeoutMs: number): 
       "ssh_failed",
       `cannot connect to ${formatTarget(target)} through ${formatTarget(from.target)}: ${reasonOf(error)}`,
       {
-        hint: `check that ${target.host} port ${target.port} can be reached from ${from.target.host}, and that its sshd allows it (AllowTcpForwarding)`,
+        hint: `check that ${target.host} port ${target.port} can be reached from ${from.target.host}, and that the sshd there allows forwarding (AllowTcpForwarding)`,
         cause: error,
       },
     );

@@ -59,7 +59,7 @@ async function dialByCommand(connection: Connection, path: string, name: string)
       "too_many",
       `cannot reach ${path} on ${formatTarget(connection.target)}: ${MAX_DIAL_SESSIONS} streams are already open`,
       {
-        hint: "close some logs or exec sessions of this node, or allow forwarding in its sshd (AllowStreamLocalForwarding)",
+        hint: "close some log streams or exec sessions of this node, or allow forwarding in its sshd (AllowStreamLocalForwarding)",
       },
     );
   }

@@ -261,7 +261,7 @@ function withJumpHostNamed(error: unknown, jump: readonly SshTarget[]): unknown 
 function withRemedy(error: unknown, name: string): unknown {
   if (!(error instanceof DavitError)) return error;
   const { code, kind, message } = error;
-  const reinstall = `If the host was installed again, run davit node rm --force ${name}, then add it`;
+  const reinstall = `If the host was reinstalled, run davit node rm --force ${name}, then add it`;
   // If a jump host failed, the node itself may be healthy, so do not advise removing the node.
   const isJumpHost = message.startsWith(JUMP_HOST_ERROR_PREFIX);
   if (kind === "ssh_keys_refused" && !isJumpHost)

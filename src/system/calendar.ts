@@ -55,7 +55,7 @@ function parse({ cron, timezone }: JobSchedule): ParsedSchedule {
       : "it needs five fields, or six with seconds first";
     throw new DavitError("invalid_input", `'${cron}' is not a schedule: ${reason}`, {
       cause,
-      hint: 'write "0 3 * * *" for every day at three, or {cron: "0 3 * * *", timezone: Europe/Berlin} for another time zone than UTC',
+      hint: 'write "0 3 * * *" for every day at three, or {cron: "0 3 * * *", timezone: Europe/Berlin} for a time zone other than UTC',
     });
   }
 }
@@ -66,7 +66,7 @@ function createOffsetFormat(timezone: string): Intl.DateTimeFormat {
   } catch (cause) {
     throw new DavitError("invalid_input", `'${timezone}' is not a time zone`, {
       cause,
-      hint: "write one such as Europe/Berlin or UTC",
+      hint: "use a name such as Europe/Berlin or UTC",
     });
   }
 }

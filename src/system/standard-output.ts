@@ -22,6 +22,6 @@ export function writeStdout(data: string | Uint8Array): Promise<void> {
 function writeFailure({ code, message }: NodeJS.ErrnoException): DavitError {
   const reason = code === "ENOSPC" ? "the disk is full" : message;
   return new DavitError("internal", `cannot write to standard output: ${reason}`, {
-    hint: "do not use the output: it is incomplete. Make room or write to another place. Changes that the command has already made stay in effect",
+    hint: "do not use the output: it is incomplete. Free some space or write the output elsewhere. Changes that the command has already made stay in effect",
   });
 }

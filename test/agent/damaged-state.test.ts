@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { AgentWorld, taskAssignmentOf } from "./agent-world.ts";
 
 test.each(["work.json", "attempts.json", "epoch.json", "issuers.json"])(
-  "an agent whose %s is damaged does not start, names the file and gives a hint",
+  "when the agent's file %s is damaged, the agent refuses to start, names the file and gives a hint",
   async (name) => {
     const world = await new AgentWorld().start();
     await world.assign(taskAssignmentOf(1));
@@ -13,7 +13,7 @@ test.each(["work.json", "attempts.json", "epoch.json", "issuers.json"])(
     await expect(world.start()).rejects.toMatchObject({
       code: "storage_failed",
       message: `cannot read ${name}: the file is damaged`,
-      hint: expect.stringContaining("move it and work.json") as string,
+      hint: expect.stringContaining("move that file and 'work.json'") as string,
     });
     expect(world.engine.running).toHaveLength(1);
     world.disk.durable.delete(name);

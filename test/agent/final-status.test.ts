@@ -22,7 +22,7 @@ describe("the final status of a task", () => {
     world.disk.refusal = "no space left on device";
     world.engine.exit("c1", 0);
     await world.clock.advance(5_000);
-    const reason = "it ended; this node cannot save that and tries again every second: no space left on device";
+    const reason = "it ended; this node cannot save that status and retries every second: no space left on device";
     expect(world.core.statuses()).toMatchObject([{ state: "running", healthy: false, exhausted: false, reason }]);
     world.disk.refusal = undefined;
     await world.clock.advance(1_100);

@@ -61,7 +61,9 @@ describe("the engine's output stream", () => {
   });
 
   test("input that is not in the format of Docker's output stream is rejected immediately", () => {
-    expect(() => new LogFrameDecoder().push(new TextEncoder().encode("plain text"))).toThrow("not the engine's stream");
+    expect(() => new LogFrameDecoder().push(new TextEncoder().encode("plain text"))).toThrow(
+      "not in the engine's stream",
+    );
   });
 });
 

@@ -8,7 +8,7 @@ import { DiskReserve } from "../../workers/agent/state/disk-reserve.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { silentLog } from "../fakes/silent-log.ts";
 
-test("a write on a full disk gets as much of the reserve as it needs, and fails once the reserve is used up", async () => {
+test("on a full disk, the agent's writes use as much reserved disk space as they need, and fail once that space is used up", async () => {
   const directory = mkdtempSync(`${tmpdir()}/davit-reserve-`);
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const reserve = new DiskReserve(directory);
@@ -29,7 +29,7 @@ test.each([
   ["has failed and the disk is still full", "ActiveState=failed\nResult=exit-code\n", 0, false],
   ["was stopped by a user", "ActiveState=inactive\nResult=success\n", 1e9, false],
   ["was stopped by a user and had to be killed", "ActiveState=failed\nResult=timeout\n", 1e9, false],
-])("whether the agent starts Docker when it %s", async (_, stdout, free, isStarted) => {
+])("the agent decides whether to start Docker when Docker %s", async (_, stdout, free, isStarted) => {
   const clock = new FakeClock();
   const verbs: string[] = [];
   const capacity = { free, total: 1e10 };

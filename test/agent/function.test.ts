@@ -74,10 +74,13 @@ test.each([
   ["the ingress of another node", "10.210.0.2", "203.0.113.9"],
   ["another container", "10.210.3.7", "10.210.3.7"],
   ["a client of a published port", "198.51.100.1", "198.51.100.1"],
-])("a function's requestIP believes X-Forwarded-For only from a node: a request from %s", (_, address, expected) => {
-  const request = new Request("http://a.test/", { headers: { "x-forwarded-for": "203.0.113.9" } });
-  expect(clientAddressOf(request, { address, family: "IPv4", port: 4_000 }, "10.210.0.0/16")?.address).toBe(expected);
-});
+])(
+  "a function's requestIP trusts the X-Forwarded-For header only if the request comes from a node (request from %s)",
+  (_, address, expected) => {
+    const request = new Request("http://a.test/", { headers: { "x-forwarded-for": "203.0.113.9" } });
+    expect(clientAddressOf(request, { address, family: "IPv4", port: 4_000 }, "10.210.0.0/16")?.address).toBe(expected);
+  },
+);
 
 test("a promise passed to waitUntil does not delay the function's response, and its failure is logged", async () => {
   const work = Promise.withResolvers();
@@ -99,7 +102,7 @@ test.each([
   [{ unresponsiveMs: 31_000, isLoaded: false }, "504"],
   [{ usedBytes: 90 }, "503"],
   [{ usedBytes: 90, limitBytes: Infinity }, undefined],
-])("with %j the function watchdog responds with the status %s", (signs, status) => {
+])("in the case %j, a function's watchdog responds with the status %s", (signs, status) => {
   const limits = { port: 8080, timeoutMs: 2_000, loadWithinMs: 30_000 };
   const verdict = findKillReason(
     { isLoaded: true, unresponsiveMs: 0, usedBytes: 80, limitBytes: 100, ...signs },

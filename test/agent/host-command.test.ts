@@ -31,6 +31,6 @@ test.each([
   ['{"argv":[],"timeoutMs":1}\n'],
   ['{"argv":["true"]}\n'],
   ['{"argv":["true"],"timeoutMs":5}'],
-])("a malformed host command request is refused: %j", async (head) => {
+])("the agent refuses the malformed request %j to run a command on its host", async (head) => {
   await expect(runHostCommand(body(head))).rejects.toMatchObject({ code: "invalid_input" });
 });

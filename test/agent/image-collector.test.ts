@@ -103,15 +103,15 @@ describe("a nearly full disk", () => {
     return [...engine.localImages.keys()].sort();
   }
 
-  test("the agent removes the images that it pulled, but not those of kept versions or those built on the host", async () => {
+  test("the agent removes images that it pulled, but keeps images of retained service versions and images built on the host", async () => {
     expect(await imagesLeft(["registry.lab/web:kept"])).toEqual(["registry.lab/web:kept", IMAGE]);
   });
 
-  test("the agent keeps an image whose registry does not answer or no longer has it", async () => {
+  test("the agent keeps an image if the image's registry does not answer or no longer has the image", async () => {
     expect(await imagesLeft([], { reason: "registry.lab: it has no such image" })).toHaveLength(3);
   });
 
-  test("the agent removes no image early while no coordinator names the kept ones", async () => {
+  test("the agent removes no image early until a coordinator has told it which images to keep", async () => {
     expect(await imagesLeft(undefined)).toHaveLength(3);
   });
 });

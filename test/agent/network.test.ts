@@ -192,7 +192,7 @@ describe("routes on a node", () => {
     expect(part.applied.at(-1)).toEqual(["web"]);
   });
 
-  test("a task stops reporting that it waits for its network once it is starting", async () => {
+  test("once a task is starting, its status no longer says that it is waiting for the network", async () => {
     const part = new RecordingController("firewall");
     const { world, side } = await startAgent([part]);
     const { promise, resolve } = Promise.withResolvers<void>();

@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { AgentWorld, taskAssignmentOf } from "./agent-world.ts";
 
-test("pauses of ten seconds change nothing, and a longer pause makes the task unhealthy until it is unpaused", async () => {
+test("pausing a container for ten seconds changes nothing, but a longer pause makes its task unhealthy until the container is unpaused", async () => {
   const world = await new AgentWorld().start();
   await world.assign(taskAssignmentOf(1));
   await world.clock.advance(60_000);

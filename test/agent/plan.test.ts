@@ -136,7 +136,7 @@ function expectForward(before: TaskStatus | undefined, after: TaskStatus): void 
 }
 
 describe("the agent's planner", () => {
-  test("the agent sets no timer for a failed task that was shut down, and that a restored coordinator assigns again", () => {
+  test("when a restored coordinator reassigns a failed task that was already shut down, the agent sets no timer for that task", () => {
     const [anyState = expect.fail("no input")] = fc.sample(anyInput, { seed: 1, numRuns: 1 });
     const first = firstRun(taskId(1), "boot-1", NOW_MS - 10_000);
     const run: TaskRun = { ...first, status: { ...first.status, state: "failed" }, retryAtMs: NOW_MS - 5_000 };

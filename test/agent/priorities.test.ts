@@ -11,7 +11,7 @@ import { lowerPriority } from "../../workers/agent/volumes/low-priority.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { silentLog } from "../fakes/silent-log.ts";
 
-test("the agent, the coordinator and their SSH connection get priority, and systemd reloads only after a change", async () => {
+test("the agent, the coordinator and their SSH connection get a higher priority on the host, and systemd is reloaded only if its settings changed", async () => {
   const directory = mkdtempSync(`${tmpdir()}/davit-units-`);
   onTestFinished(() => rmSync(directory, { recursive: true }));
   let reloads = 0;
@@ -29,7 +29,7 @@ test("the agent, the coordinator and their SSH connection get priority, and syst
   expect(dropIn("davit.service")).toContain("StartLimitIntervalSec=0");
 });
 
-test("after a second, a volume program moves to a scope with a low weight that ends with the agent", async () => {
+test("after one second, a program working on a volume is moved to a low-priority systemd scope, which ends when the agent does", async () => {
   const child = spawn("cat", { detached: true });
   onTestFinished(() => void child.kill());
   const clock = new FakeClock();

@@ -89,9 +89,9 @@ describe("readiness from a container's listening sockets", () => {
 
   test.each([
     [sockets("any:8081"), "nothing listens on ports 80 and 443 in the container"],
-    [sockets("127.0.0.1:80"), "port 80 listens only on the container's loopback address"],
-    [sockets("00000000000000000000000001000000:443"), "port 443 listens only on the container's loopback address"],
-    [sockets("000080FE000000000000000001000000:80"), "port 80 listens only on an IPv6 address"],
+    [sockets("127.0.0.1:80"), "port 80 is open only on the container's loopback address"],
+    [sockets("00000000000000000000000001000000:443"), "port 443 is open only on the container's loopback address"],
+    [sockets("000080FE000000000000000001000000:80"), "port 80 is open only on an IPv6 address"],
   ])(
     "when a container is reachable on none of its required ports, readiness waits up to a minute and explains why: %#",
     (found, words) => {

@@ -137,7 +137,7 @@ describe("images", () => {
 
   test.each([
     ["missing", false, "image nope:v1 was not found: check its name and tag, or push it"],
-    ["never", false, "image nope:v1 is not on n1, and its pull policy is never"],
+    ["never", false, "image nope:v1 is not on n1, and its pull policy is 'never'"],
     ["missing", true, "image nope:v1 is not on n1, and cannot be pulled: dial tcp: no route to host"],
   ] as const)(
     "a task with a missing image is rejected with a clear message (pull policy %s, registry down: %s)",

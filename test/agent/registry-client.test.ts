@@ -31,7 +31,7 @@ function privateRegistry() {
   return { repository: `127.0.0.1:${server.port}/team/web`, manifestMethods };
 }
 
-test("a node gets a token with the stored login, and reads the digest with HEAD only", async () => {
+test("a node gets a registry token with the stored login, and reads an image's digest using only HEAD requests", async () => {
   const { repository, manifestMethods } = privateRegistry();
   const login = { username: "me", password: "secret" };
   expect(await resolveDigest(`${repository}:1`, login, SETTINGS)).toEqual({ digest: DIGEST });

@@ -16,19 +16,19 @@ test.each([
   ["6 % are free after the disk was full", { free: 0.6 * GIB, total: 10 * GIB }, PLENTY, true, "space"],
   ["the inodes are used up", PLENTY, { free: 10, total: 1e6 }, false, "inodes"],
   ["the file system does not count inodes", PLENTY, { free: 0, total: 0 }, false, "none"],
-])("the disk condition when %s", (_, bytes, inodes, isActive, expected) => {
+])("the agent decides whether to report a disk problem when %s", (_, bytes, inodes, isActive, expected) => {
   const resources = { fileSystems: [{ path: "/data", bytes, inodes }], memoryBytes: PLENTY };
   expect(diskPressure(resources, isActive) ?? "none").toContain(expected);
 });
 
-test("a read-only disk has the condition disk, with its own label and remedy", () => {
+test("a node with a read-only disk reports the condition 'disk', with a label and remedy specific to read-only disks", () => {
   const fileSystems = [{ path: "/data", bytes: PLENTY, inodes: PLENTY, isReadOnly: true }];
   const reason = diskPressure({ fileSystems, memoryBytes: PLENTY }, false) ?? "";
   expect(conditionLabels([{ name: "disk", reason }])).toBe("disk read-only");
   expect(describeCondition("disk", { reason })).toMatch(/^the disk of \/data is read-only, .*dmesg/);
 });
 
-test("memory is low only if both the free fraction and the free amount are small", () => {
+test("a node's memory counts as low only if both the free fraction and the free amount are small", () => {
   const isLow = (free: number, total: number): boolean =>
     memoryPressure({ fileSystems: [], memoryBytes: { free: free * GIB, total: total * GIB } }, false) !== undefined;
   expect([isLow(0.02, 0.5), isLow(0.05, 0.5), isLow(1, 64)]).toEqual([true, false, false]);
@@ -38,7 +38,7 @@ test.each([
   [false, ["ingress"]],
   [true, []],
 ])(
-  "if the ingress proxy does not start and the host's shutdown is %s, the conditions are %j",
+  "when the ingress proxy does not start and the host's shutdown state is %s, the node reports the conditions %j",
   async (isShuttingDown, names) => {
     const clock = new FakeClock();
     const monitor = new ConditionMonitor({

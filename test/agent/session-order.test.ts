@@ -59,7 +59,7 @@ describe("writes of overlapping sessions", () => {
     expect(JSON.parse(disk.durable.get("issuers.json") ?? "")).toMatchObject({ keys: ["new"] });
   });
 
-  test("an older update that arrives right after a newer one is rejected as stale", async () => {
+  test("the agent rejects an older update from the coordinator as stale if it arrives right after a newer one", async () => {
     const held = await AssignmentStore.load(new MemoryDisk());
     const newer = held.receive({ ...NEWER, put: {}, drop: [] });
     const older = held.receive({ ...OLDER, put: {}, drop: [] });

@@ -144,7 +144,7 @@ test("when fetching an image, a node skips a peer that has different content und
   const { reference, layers, archive } = await imageOf(["good"]);
   await n2.engine.loadImage((await imageOf(["bad"], reference)).archive());
   await expect(n1.fetch(reference)).rejects.toThrow(
-    "n2: it has another image under this name; n3: it does not have the image",
+    "n2: it has a different image under this name; n3: it does not have the image",
   );
   await n3.engine.loadImage(archive());
   await n1.fetch(reference);

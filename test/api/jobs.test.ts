@@ -56,7 +56,7 @@ describe("a job", () => {
     const { client } = serving;
     expect(await refusal(client("POST /v1/jobs/{ref}/run", { ref: "shop_seed" }))).toMatchObject({
       code: "conflict",
-      message: "cannot run shop_seed: run 1 is still active, and x-davit.job.overlap is forbid",
+      message: "cannot run shop_seed: run 1 is still active, and x-davit.job.overlap is 'forbid'",
     });
     endAll(serving);
     await client("POST /v1/jobs/{ref}/run", { ref: "shop_seed" });
@@ -167,7 +167,7 @@ describe("a stack with invalid jobs", () => {
     [[jobOf("a", { schedule: { cron: "0 0 * * *", timezone: "Moon/Base" } })], "Moon/Base"],
     [
       [jobOf("a", { schedule: { cron: "@daily", timezone: "UTC" }, after: ["shop_b"] }), jobOf("b")],
-      "only one of them is possible",
+      "only one of them is allowed",
     ],
     [[jobOf("a", { keptRuns: 0 })], "keeps 0 runs: must be from 1 to 100"],
     [

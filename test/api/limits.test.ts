@@ -198,7 +198,9 @@ describe("logs and commands on a node", () => {
     const refused = follow(viewer);
     await until(() => refused.length === 20);
     expect(refused[0]).toMatchObject({
-      message: expect.stringContaining("too many logs and commands: 'viewer 1' on n1 already has 40 open") as string,
+      message: expect.stringContaining(
+        "too many log streams and exec sessions: 'viewer 1' on n1 already has 40 open",
+      ) as string,
     });
     follow(await serving.clientOf("viewer"));
     await until(() => open === 56);

@@ -146,7 +146,7 @@ test("when a service is removed, the progress stream counts the stopping tasks a
   world.lose(asId("n2"));
   expect(messages()).toBe("1 task is stopping");
   world.lose(asId("n1"));
-  expect(messages()).toBe("removed; 2 tasks on nodes that cannot be reached are removed when these are back");
+  expect(messages()).toBe("removed; 2 tasks on nodes that cannot be reached are removed when those nodes are back");
 });
 
 test("when a task is about to be replaced because Docker does not respond, its service's progress stream stays open", () => {

@@ -200,7 +200,7 @@ describe("invalid update policies", () => {
     const global: ServiceSpec = { ...base, mode: { kind: "global" }, template: template({ ports }) };
     for (const [spec, message] of [
       [{ ...base, rollback: base.update }, "rollback: replaces tasks directly"],
-      [writer, "both would write to its volume"],
+      [writer, "both would write to the service's volume"],
       [global, "both would take port 80"],
     ] as const) {
       const error = await refusal(deploy(client, { ...stackOf("shop", [spec]), volumes: [volume] }));

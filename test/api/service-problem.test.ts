@@ -129,7 +129,7 @@ test.each(["service", "job"])(
     for (const { id, nodeId } of backend.model.state.task.values())
       if (nodeId !== undefined) backend.model.status(id, { state: "failed", reason: "exit code 1", exhausted: isJob });
     backend.model.planUntilIdle();
-    expect(reasons()).toEqual(["shop_a comes first", "shop_b comes first"]);
+    expect(reasons()).toEqual(["waiting for its dependency shop_a", "waiting for its dependency shop_b"]);
   },
 );
 

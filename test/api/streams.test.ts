@@ -159,7 +159,7 @@ describe("progress", () => {
     await until(() => got.at(-1)?.[0]?.state === "watching");
     expect(got.at(-1)?.[0]).toMatchObject({ done: false, healthy: 2 });
     backend.run(2_000);
-    await until(() => got.at(-1)?.[0]?.message.endsWith("; waiting for the routes of n2") === true);
+    await until(() => got.at(-1)?.[0]?.message.endsWith("; waiting for n2 to apply the new routes") === true);
     backend.behind.delete("n2");
     expect(await ended).toBe("ended");
     expect(got.at(-1)?.[0]).toMatchObject({ done: true, ok: true });

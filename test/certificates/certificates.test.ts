@@ -82,7 +82,7 @@ describe("user-supplied certificates", () => {
       key,
       "chain: 1 of its certificates did not sign",
     ],
-    ["none with a name", authority.certificatePem, authorityKey, "certificate: is for no host name"],
+    ["no host name", authority.certificatePem, authorityKey, "certificate: names no host"],
   ])("a certificate upload with %s is rejected with a clear message", (_, certificates, keyPem, fault) => {
     expect(validationErrors(certificates, keyPem).some((each) => each.startsWith(fault))).toBe(true);
   });

@@ -27,7 +27,7 @@ async function startBadUpdate(): Promise<Serving & { readonly cli: Harness }> {
 }
 
 test.each([["deploy -f good.yaml"], ["service update shop_web --image web:v1"], ["service scale shop_web=1"]])(
-  "after an automatic rollback, `%s` succeeds, because it asks for what runs",
+  "after an automatic rollback, the command `%s` succeeds, because it requests the version that is already running",
   async (command) => {
     const { backend, cli } = await startBadUpdate();
     backend.run(60_000);

@@ -228,7 +228,9 @@ describe("commands that change the cluster", () => {
     const { client, backend, cli } = await shop();
     backend.model.node("n2");
     expect(await cli.run("node", "rm", "n2")).toBe(0);
-    expect(cli.stderr).toMatch(/tasks to other nodes …\nn2: no task is left on it\nn2: .* …\nn2: stopped the agent/);
+    expect(cli.stderr).toMatch(
+      /tasks to other nodes …\nn2: no task is left on the node\nn2: .* …\nn2: stopped the agent/,
+    );
     expect((await client("GET /v1/nodes")).map((node) => node.name)).toEqual(["n1"]);
   });
 
@@ -386,7 +388,7 @@ describe("invalid input", () => {
       expect.stringContaining("hint: use -f to name a Compose file"),
       expect.stringContaining("there is no flag --drun; did you mean --dry-run?"),
       expect.stringContaining("it is a directory\n  hint: name a file in this directory, such as compose.yaml"),
-      expect.stringContaining("'Not This' of --name is not a valid stack name"),
+      expect.stringContaining("--name 'Not This' is not a valid stack name"),
       expect.stringContaining("cannot use nowhere: it is not a directory"),
       expect.stringContaining("stdin:1:18 services.web.imge: unknown key; did you mean image?"),
     ]);

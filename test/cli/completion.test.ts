@@ -57,7 +57,7 @@ describe("completion scripts", () => {
       expect(cli.stdout).toContain("davit __complete -- ");
     }
     expect(await cli.run("completion", "tcsh")).toBe(2);
-    expect(cli.stderr).toContain("there is no completion script for 'tcsh': write bash, zsh, fish");
+    expect(cli.stderr).toContain("there is no completion script for 'tcsh': choose one of bash, zsh, fish");
   });
 
   test("the bash completion script passes the typed words to davit and offers the matching candidates", async () => {

@@ -45,14 +45,17 @@ test.each([
   [[], { DAVIT_HOST: "/a.sock", DAVIT_CONTEXT: "staging" }, 2, "DAVIT_HOST chooses /a.sock, but DAVIT_CONTEXT"],
   [["--context", "stagin"], {}, 3, "'stagin', but this machine has only: default, staging, production"],
   [["--context"], {}, 2, "--context needs a value"],
-])("a command with %j and %j is refused before it connects", async (flags, env, code, message) => {
-  const cli = (await twoClusters()).cli({ env });
-  expect(await cli.run("stack", "ls", ...flags)).toBe(code);
-  expect(cli.stderr).toContain(message);
-  expect(cli.cluster).toBeUndefined();
-});
+])(
+  "a command that selects its cluster with the settings %j and %j is refused before it connects",
+  async (flags, env, code, message) => {
+    const cli = (await twoClusters()).cli({ env });
+    expect(await cli.run("stack", "ls", ...flags)).toBe(code);
+    expect(cli.stderr).toContain(message);
+    expect(cli.cluster).toBeUndefined();
+  },
+);
 
-test("a Compose file's context outranks the current one, and the plan names it", async () => {
+test("the context named in a Compose file overrides the CLI's current context, and the deploy plan shows the file's context", async () => {
   const cli = (await twoClusters(`x-davit: {context: staging}\n${WEB}`)).cli();
   expect(await cli.run("deploy", "--detach"), cli.stderr).toBe(0);
   expect(cli.screen).toMatch(/^cluster: staging \(ssh:\/\/root@staging.test\)\nshop: 2 changes/);
@@ -64,13 +67,16 @@ test.each([
   ["staging", [], { DAVIT_HOST: PRODUCTION }, "is for the context staging, but DAVIT_HOST chooses"],
   ["edge", [], {}, "the Compose file names the context 'edge'"],
   ['"${TARGET:-}"', [], {}, "x-davit.context: is empty"],
-])("a file for the context %s deploys nothing with %j and %j", async (name, flags, env, message) => {
-  const clusters = await twoClusters(`x-davit: {context: ${name}}\n${WEB}`);
-  const cli = clusters.cli({ env });
-  expect(await cli.run("deploy", "--detach", ...flags)).not.toBe(0);
-  expect(cli.stderr).toContain(message);
-  expect(await clusters.client("GET /v1/stacks")).toEqual([]);
-});
+])(
+  "a Compose file that names the context %s is not deployed when the command runs with the settings %j and %j",
+  async (name, flags, env, message) => {
+    const clusters = await twoClusters(`x-davit: {context: ${name}}\n${WEB}`);
+    const cli = clusters.cli({ env });
+    expect(await cli.run("deploy", "--detach", ...flags)).not.toBe(0);
+    expect(cli.stderr).toContain(message);
+    expect(await clusters.client("GET /v1/stacks")).toEqual([]);
+  },
+);
 
 test.each(["logs", "stop -d", "start -d", "restart -d", "down", "down web", "down -p other", "stack rollback"])(
   "davit %s uses the context of the folder's Compose file",
@@ -87,20 +93,23 @@ test.each([
   ["stack ls", STAGING],
   ["stack ls --context production", PRODUCTION],
   ["deploy -d -f other.yaml", PRODUCTION],
-])("in the folder of a file for staging, davit %s goes to %s", async (command, host) => {
-  const { cli, home } = await twoClusters(`x-davit: {context: staging}\n${WEB}`);
-  writeFileSync(join(home, "other.yaml"), `name: other\n${WEB}`);
-  const harness = cli();
-  await harness.run(...command.split(" "));
-  expect(harness.cluster?.host).toBe(host);
-});
+])(
+  "in a folder whose Compose file names the context staging, the command davit %s connects to %s",
+  async (command, host) => {
+    const { cli, home } = await twoClusters(`x-davit: {context: staging}\n${WEB}`);
+    writeFileSync(join(home, "other.yaml"), `name: other\n${WEB}`);
+    const harness = cli();
+    await harness.run(...command.split(" "));
+    expect(harness.cluster?.host).toBe(host);
+  },
+);
 
-test("stack config works on a machine that lacks the file's context", async () => {
+test("`stack config` works even if the context named in the Compose file does not exist on this machine", async () => {
   const cli = (await twoClusters(`x-davit: {context: edge}\n${WEB}`)).cli();
   expect(await cli.run("stack", "config"), cli.stderr).toBe(0);
 });
 
-test("stack rm asks on a terminal only if a context chose the cluster, and the question names it", async () => {
+test("on a terminal, `stack rm` asks for confirmation only if a context selected the cluster, and the prompt names that context", async () => {
   const { cli, client } = await twoClusters();
   await cli().run("deploy", "--detach");
   const declining = cli({ answers: ["n"] });
@@ -130,7 +139,7 @@ test("context add checks the address and token, and saves the token where only t
     ["", ["api", join(home, "none.sock")], "--skip-check adds it anyway"],
     ["", ["api", "./davit.sock"], "is not absolute"],
     ["", ["default", url], "is not a valid name"],
-    ["", ["staging", PRODUCTION], "it exists, for ssh://root@staging.test"],
+    ["", ["staging", PRODUCTION], "it already exists and points to ssh://root@staging.test"],
   ] as const) {
     const refused = cli({ stdin });
     expect(await refused.run("context", "add", ...args), message).not.toBe(0);
@@ -154,14 +163,14 @@ test("after the current context is removed, commands use the coordinator on this
   expect(cli.cluster).toEqual({});
 });
 
-test("context use warns if a variable chooses the cluster instead", async () => {
+test("`context use` warns if an environment variable overrides the selected context", async () => {
   const cli = (await twoClusters()).cli({ env: { DAVIT_HOST: PRODUCTION } });
   await cli.run("context", "use", "staging");
   expect(cli.stderr).toContain("DAVIT_HOST is set in this shell and chooses the cluster instead");
 });
 
 test.each(["{", "[]", '{"contexts": [{"name": 1}]}'])(
-  "a file of contexts that contains %s is reported by its path, and --host still works",
+  "when the contexts file contains %s, the CLI reports the file's path, and --host still works",
   async (text) => {
     const { cli, file } = await twoClusters();
     writeFileSync(file, text);
@@ -172,7 +181,7 @@ test.each(["{", "[]", '{"contexts": [{"name": 1}]}'])(
   },
 );
 
-test("context use says so if the contexts cannot be saved", async () => {
+test("`context use` reports when it cannot save the contexts", async () => {
   const { cli, home } = await twoClusters();
   mkdirSync(join(home, "other"));
   writeFileSync(join(home, "other/davit"), "");

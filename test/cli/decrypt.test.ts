@@ -25,9 +25,12 @@ function commandFor(tool: "age" | "sops", files: Readonly<Record<string, string>
 test.each([
   ["binary", WITH_PASSPHRASE],
   ["armored", `-----BEGIN AGE ENCRYPTED FILE-----\n${btoa(WITH_PASSPHRASE).slice(0, 64)}\n`],
-])("age gets no keys for a file with a passphrase, even if keys exist: %s", (_, text) => {
-  expect(commandFor("age", { "a.age": text, [LINUX_KEYS]: "" }).line).toBe("age --decrypt ~/a.age");
-});
+])(
+  "when a secret file is encrypted with a passphrase, davit passes no keys to the program age, even if keys exist: %s",
+  (_, text) => {
+    expect(commandFor("age", { "a.age": text, [LINUX_KEYS]: "" }).line).toBe("age --decrypt ~/a.age");
+  },
+);
 
 test.each([LINUX_KEYS, MACOS_KEYS])(
   "davit passes the key file ~/%s to the program age when it decrypts a secret",
@@ -38,7 +41,7 @@ test.each([LINUX_KEYS, MACOS_KEYS])(
   },
 );
 
-test("age gets SOPS_AGE_KEY on its standard input", () => {
+test("davit passes the value of SOPS_AGE_KEY to the program age on standard input", () => {
   expect(commandFor("age", { "a.age": WITH_KEY }, { SOPS_AGE_KEY: "AGE-SECRET-KEY-1" })).toEqual({
     line: "age --decrypt --identity - ~/a.age",
     stdin: "AGE-SECRET-KEY-1",
@@ -52,6 +55,6 @@ test.each([
   ["a.json.enc", '{"a": "ENC[]", "sops": {}}', "--input-type json --output-type json "],
   ["a.key.enc", '{\n\t"data": "ENC[]",\n\t"sops": {}}', ""],
   ["a.env", "A=ENC[]\nsops_version=3.9.0\n", ""],
-])("SOPS is told the format of %s only if it would guess wrong", (name, text, options) => {
+])("davit tells SOPS the format of the file %s only if SOPS would guess the format wrongly", (name, text, options) => {
   expect(commandFor("sops", { [name]: text }).line).toBe(`sops --decrypt ${options}~/${name}`);
 });

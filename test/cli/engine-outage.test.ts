@@ -53,7 +53,7 @@ test("a drain finishes during a Docker outage and names the tasks that the node 
   applyChange(state, { op: "put", kind: "taskStatus", record: alive });
   expect(await cli.run("node", "drain", "n1")).toBe(0);
   expect(cli.stdout).toBe(
-    "n1 is drained, but Docker does not answer there. These tasks may run until it does: shop_web.1\n",
+    "n1 is drained, but Docker does not answer there. These tasks may keep running until Docker answers again: shop_web.1\n",
   );
 });
 

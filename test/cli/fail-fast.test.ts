@@ -47,7 +47,7 @@ async function waitThrough(steps: readonly (readonly ProgressView[])[], flags: {
   return { error, stderr: cli.stderr };
 }
 
-test("a crashing task prints its failure and last output once, and the third equal failure ends the wait", async () => {
+test("the CLI prints a crashing task's failure and last output once, and stops waiting after the third identical failure", async () => {
   const { error, stderr } = await waitThrough(crashes(EQUAL).map((web) => [web]));
   expect(error).toMatchObject({
     code: "rollout_failed",
@@ -65,7 +65,7 @@ test("a crashing task prints its failure and last output once, and the third equ
   ]);
 });
 
-test("an explicit --timeout waits through any number of failures", async () => {
+test("with an explicit --timeout, the CLI keeps waiting through any number of task failures", async () => {
   const steps = crashes(EQUAL).map((web) => [web]);
   expect((await waitThrough(steps, { timeout: 300_000 })).error).toBeUndefined();
 });
@@ -73,11 +73,11 @@ test("an explicit --timeout waits through any number of failures", async () => {
 test.each([
   ["differ", crashes(["exit code 1", "exit code 1", "exit code 2", "exit code 1"])],
   ["belong to the version that is being replaced", crashes(EQUAL, { specVersion: 7 })],
-])("failures that %s do not end the wait", async (_, steps) => {
+])("the CLI keeps waiting for a service after task failures that %s", async (_, steps) => {
   expect((await waitThrough(steps.map((web) => [web]))).error).toBeUndefined();
 });
 
-test("failures count only while no other service is starting", async () => {
+test("task failures count towards ending the CLI's wait only while no other service is starting", async () => {
   const errorBeside = async (other: ProgressView) =>
     (await waitThrough(crashes(EQUAL).map((web) => [web, other]))).error;
   expect(await errorBeside(serviceWith("db", { state: "running" }))).toBeUndefined();
@@ -86,7 +86,7 @@ test("failures count only while no other service is starting", async () => {
   expect(await errorBeside(dependent)).toBeDefined();
 });
 
-test("the last line of a rollback names the rollback once", async () => {
+test("after a rollback, the CLI's last line of output mentions the rollback only once", async () => {
   const { backend, client } = await serve();
   backend.model.node("n1");
   for (const image of ["web:v1", "web:v2"]) {

@@ -82,7 +82,7 @@ describe("misleading results", () => {
     expect(await cli.run("service", "update", "shop_web", "--env-rm", "NOTSET", "--detach")).toBe(0);
     expect(await cli.run("service", "update", "shop_web", "--image", "web:2", "--detach")).toBe(0);
     expect(cli.stdout).toBe(
-      "nothing to change: shop_web is already like this (version 1)\nshop_web is updating to version 2\n",
+      "nothing to change: shop_web already has these settings (version 1)\nshop_web is updating to version 2\n",
     );
     expect(await cli.run("service", "scale", "shop_web=1", "shop_web=2")).toBe(2);
   });
@@ -116,6 +116,6 @@ describe("stack errors found by the coordinator", () => {
   test("an invalid --name is reported as an error in the flag, not in the Compose file", async () => {
     const cli = await cliWith(SHOP);
     expect(await cli.run("deploy", "--name", "My Shop")).toBe(2);
-    expect(cli.stderr).toMatch(/^davit: 'My Shop' of --name is not a valid stack name\n {2}hint: use 1–63 characters/);
+    expect(cli.stderr).toMatch(/^davit: --name 'My Shop' is not a valid stack name\n {2}hint: use 1–63 characters/);
   });
 });

@@ -47,7 +47,7 @@ async function shop(keys = "") {
   };
 }
 
-test("all tasks of a version run one digest until deploy --pull, and a rollback brings the earlier digest back", async () => {
+test("all tasks of a service version use the same image digest until `deploy --pull`, and a rollback restores the earlier digest", async () => {
   const { deploy, push, images, run, edit, taskIds } = await shop();
   push("a");
   await deploy();
@@ -69,7 +69,7 @@ test("all tasks of a version run one digest until deploy --pull, and a rollback 
   expect(images()).toEqual(twice("a"));
 });
 
-test("with pull_policy: always, an unchanged file names --pull, and a restart or a forced update resolves the tag", async () => {
+test("with pull_policy: always, deploying an unchanged file suggests --pull, and a restart or forced update resolves the image tag again", async () => {
   const { deploy, push, images, run } = await shop("pull_policy: always");
   push("a");
   await deploy();
@@ -126,7 +126,7 @@ test("a registry that is down blocks no deployment, but --pull and image outdate
   expect((await run("image", "outdated")).code).toBe(5);
 });
 
-test("while the registry is down, a return to the tag that still runs keeps its digest", async () => {
+test("while the registry is down, switching a service back to the image tag that is still running keeps that tag's digest", async () => {
   const { deploy, push, images, run, backend } = await shop("deploy: {update_config: {order: start-first}}");
   push("a");
   await deploy();
@@ -137,7 +137,7 @@ test("while the registry is down, a return to the tag that still runs keeps its 
   expect(images()).toEqual(twice("a"));
 });
 
-test("a first deployment uses the image that the nodes have, and only the tag if it was built on a node", async () => {
+test("a first deployment uses the image already on the nodes, and refers to it by tag alone if the image was built on a node", async () => {
   for (const digest of [{ digest: digestOf("c") }, {}]) {
     const { deploy, push, images, backend } = await shop();
     push("a");
@@ -150,7 +150,7 @@ test("a first deployment uses the image that the nodes have, and only the tag if
 test.each([
   ["adopts the digest that all its containers run", "a", twice("a")],
   ["stays without one if its containers run different images", "c", [TAG, TAG]],
-])("a version without a digest %s, and no task is replaced", async (_, digitOnN2, expected) => {
+])("a service version without an image digest %s, and no task is replaced", async (_, digitOnN2, expected) => {
   const { deploy, push, images, taskIds, edit, backend } = await shop();
   await deploy();
   const before = taskIds();
@@ -172,7 +172,7 @@ test.each([
   expect([images(), taskIds()]).toEqual([expected, before]);
 });
 
-test("a deployment warns about each volume of the image at which the file mounts nothing", async () => {
+test("a deployment warns about each volume path that the image declares if the Compose file mounts nothing there", async () => {
   const { deploy, backend } = await shop("tmpfs: [/cache/]");
   await deploy();
   backend.localImageOf = () => ({ isPresent: true, volumes: ["/cache", "/state"] });

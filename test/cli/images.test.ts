@@ -161,7 +161,7 @@ async function buildingUser(compose: string) {
   return { ...made, calls: () => readFileSync(join(made.cwd, "calls"), "utf8") };
 }
 
-test("if one build fails, no image name moves, so the next plain deployment changes nothing", async () => {
+test("if one build fails, all image names keep pointing to their old images, so the next deployment without --build changes nothing", async () => {
   const { run, write, cwd } = await buildingUser("services: {web: {build: .}, worker: {build: .}}");
   expect((await run(["deploy", "--build", "--detach"])).code).toBe(0);
   await write(version("b"));

@@ -107,6 +107,6 @@ describe("the access log", () => {
     const { cli } = await shop(false);
     const log = cli();
     expect(await log.run("ingress", "log", "shop_web")).toBe(0);
-    expect(log.stderr).toContain("set access_log: true");
+    expect(log.stderr).toContain("set 'access_log: true'");
   });
 });

@@ -336,7 +336,7 @@ describe("SSH keys with a passphrase", () => {
       const { path, publicKey } = await createEncryptedKey(type);
       const { cli, requests } = await createFixtureRequiringKey({ answers: ["wrong", PASSPHRASE] });
       expect(await cli.run("node", "add", "--identity", path, "root@n1", "root@n2")).toBe(0);
-      expect(cli.asked).toEqual(Array(2).fill(`passphrase of ${path} (empty: go on without it): `));
+      expect(cli.asked).toEqual(Array(2).fill(`passphrase of ${path} (leave empty to skip this key): `));
       const given = requests.at(-1)?.identities[0] ?? "";
       expect(given).not.toContain("ENCRYPTED");
       expect(publicKeyLine(given)).toBe(publicKey);

@@ -12,21 +12,24 @@ test.each([
   ["memory", "memory low", "node_memory_low"],
   ["mesh", "mesh down", "node_mesh_down"],
   ["ingress", "ingress down", "node_ingress_down"],
-])("the condition %s shows as '%s' in lists, and as one problem in the status", async (name, label, kind) => {
-  const { backend, client } = await serve();
-  const { state } = backend.model;
-  const status = state.nodeStatus.get(backend.model.node("n1")) ?? expect.fail("the node has a status");
-  const conditions = { [name]: { reason: "the cause", sinceMs: backend.nowMs() } };
-  applyChange(state, { op: "put", kind: "nodeStatus", record: { ...status, conditions } });
-  const cli = new Harness({ client, nowMs: backend.nowMs() });
-  expect(await cli.run("node", "ls")).toBe(0);
-  expect(cli.stdout).toMatch(new RegExp(`^n1 .* ${label} .* the cause, so the node is the last choice`, "m"));
-  expect(nodeStatus(await client("GET /v1/nodes/{ref}", { ref: "n1" }))).toEqual(["bad", label]);
-  const problems = (await client("GET /v1/status")).problems.filter((one) => one.kind !== "node_agent_outdated");
-  expect(problems).toMatchObject([{ kind, reason: expect.stringContaining("the cause") }]);
-});
+])(
+  "the node condition %s appears as '%s' in the CLI's lists, and as one problem in the cluster status",
+  async (name, label, kind) => {
+    const { backend, client } = await serve();
+    const { state } = backend.model;
+    const status = state.nodeStatus.get(backend.model.node("n1")) ?? expect.fail("the node has a status");
+    const conditions = { [name]: { reason: "the cause", sinceMs: backend.nowMs() } };
+    applyChange(state, { op: "put", kind: "nodeStatus", record: { ...status, conditions } });
+    const cli = new Harness({ client, nowMs: backend.nowMs() });
+    expect(await cli.run("node", "ls")).toBe(0);
+    expect(cli.stdout).toMatch(new RegExp(`^n1 .* ${label} .* the cause, so the node is the last choice`, "m"));
+    expect(nodeStatus(await client("GET /v1/nodes/{ref}", { ref: "n1" }))).toEqual(["bad", label]);
+    const problems = (await client("GET /v1/status")).problems.filter((one) => one.kind !== "node_agent_outdated");
+    expect(problems).toMatchObject([{ kind, reason: expect.stringContaining("the cause") }]);
+  },
+);
 
-test("no list calls a task healthy whose node is silent while failover is suspended", async () => {
+test("while failover is suspended, no CLI list shows a task as healthy if its node is not responding", async () => {
   const { backend, client } = await serve();
   const id = backend.model.node("n1");
   await deploy(client, stackOf("shop", [serviceOf("shop", "web", { replicas: 1 })]));
@@ -53,6 +56,6 @@ test("node rm leaves no cleanup pending if the host has joined again as another 
   applyChange(state, { op: "put", kind: "node", record: { ...successor, address, joinedAtMs: joinedAtMs + 1 } });
   const cli = new Harness({ client });
   expect(await cli.run("node", "rm", "--force", "n1"), cli.stderr).toBe(0);
-  expect(cli.stderr).toContain("is node n1-2 now");
+  expect(cli.stderr).toContain("has since joined as node n1-2");
   expect([...backend.model.state.removedNode.values()].filter(({ cleanup }) => cleanup !== undefined)).toEqual([]);
 });

@@ -67,7 +67,7 @@ async function shop() {
 }
 
 describe("davit run", () => {
-  test("it runs a copy of the service that gets no connections, passes on input and exit code, and is removed", async () => {
+  test("`davit run` starts a copy of the service that receives no connections, forwards input and the exit code, and then removes the copy", async () => {
     const { backend, client, model, cli, oneOffs, plannedTask, prepare } = await shop();
     backend.taskStreamOf = () => echoStream({ exitCode: 7 });
     const harness = cli({ stdin: "input" });
@@ -99,7 +99,7 @@ describe("davit run", () => {
     });
   });
 
-  test("it runs on the node with the volume's data, and fails while that node is lost", async () => {
+  test("`davit run` starts its container on the node with the volume's data, and fails while that node is lost", async () => {
     const { model, cli, oneOffs, plannedTask, backend } = await shop();
     const home =
       [...model.state.task.values()].find(({ volumes }) => volumes.length > 0)?.nodeId ?? expect.fail("no db");
@@ -118,7 +118,7 @@ describe("davit run", () => {
     expect([await second, harness.stderr]).toEqual([1, expect.stringMatching(/no node can run it: .*shop_data/)]);
   });
 
-  test("its service is removed when the connection closes before the start, and after a restart of the coordinator", async () => {
+  test("the temporary service of `davit run` is removed if the connection closes before the container starts, or if the coordinator restarts", async () => {
     const { client, model, oneOffs } = await shop();
     (await client.runOneOff("shop_web", { tty: false }, "run")).close();
     await until(() => oneOffs().length === 0);
@@ -132,7 +132,7 @@ describe("davit run", () => {
     stream.close();
   });
 
-  test("it runs the Compose file's service, also one that is not deployed, and changes no deployed service", async () => {
+  test("`davit run` runs a service from the Compose file, even one that is not deployed, and changes no deployed service", async () => {
     const { backend, client, model, cli, oneOffs, plannedTask, prepare } = await shop();
     const cwd = mkdtempSync(join(tmpdir(), "davit-run-"));
     onTestFinished(() => rmSync(cwd, { recursive: true }));
@@ -185,7 +185,7 @@ describe("davit run", () => {
 });
 
 describe("davit exec", () => {
-  test("it allocates a terminal if there is one, unless -T is given", async () => {
+  test("`davit run` allocates a terminal when it is started from one, unless -T is given", async () => {
     const { backend, cli } = await shop();
     const requests: unknown[] = [];
     backend.execOf = (request) => (requests.push(request), echoStream());

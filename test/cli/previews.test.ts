@@ -47,7 +47,7 @@ async function project(compose = WITH_VOLUMES) {
   return { cli, client, folder, write, deploy, pass, names };
 }
 
-test("a preview is removed at its time with its own volumes, and external volumes and other stacks stay", async () => {
+test("when a preview stack expires, it is removed with its own volumes, while external volumes and other stacks stay", async () => {
   const { cli, deploy, pass, names } = await project();
   expect(await deploy("pr1", "--expires", "2h"), cli.stderr).toBe(0);
   await deploy("shop");
@@ -59,7 +59,7 @@ test("a preview is removed at its time with its own volumes, and external volume
   expect(names()).toEqual(["media", "shop_data", "shop_web"]);
 });
 
-test("another deployment keeps a preview's time, also for new services, unless it has --expires", async () => {
+test("redeploying a preview stack keeps its expiry time, which also applies to new services, unless --expires is given", async () => {
   const { cli, write, deploy, pass, names } = await project();
   await deploy("pr1", "--expires", "1h");
   await deploy("pr1", "--expires", "2h");
@@ -83,15 +83,15 @@ test("`--expires never` turns a preview into an ordinary stack, which cannot bec
   expect(names()).toEqual(["media", "pr1_data", "pr1_web"]);
 });
 
-test("a name under which a removed stack has left volumes cannot be a preview", async () => {
+test("a preview stack cannot use the name of a removed stack whose volumes still exist", async () => {
   const { cli, deploy } = await project();
   await deploy("shop");
   await cli.run("stack", "rm", "shop", "--detach");
   expect(await deploy("shop", "--expires", "1h")).toBe(4);
-  expect(cli.stderr).toContain("an earlier stack of that name has left shop_data");
+  expect(cli.stderr).toContain("an earlier stack of that name has left behind shop_data");
 });
 
-test("the volumes of a preview whose services were removed are still deleted at its time", async () => {
+test("a preview stack's volumes are deleted when the preview expires, even if its services were already removed", async () => {
   const { cli, deploy, pass, names } = await project();
   await deploy("pr1", "--expires", "1h");
   await cli.run("stack", "rm", "pr1", "--detach");
@@ -99,7 +99,7 @@ test("the volumes of a preview whose services were removed are still deleted at 
   expect(names()).toEqual(["media"]);
 });
 
-test("a preview's volume that another stack mounts stays, also after that stack is gone", async () => {
+test("when another stack mounts a preview stack's volume, the volume is kept, even after that other stack is gone", async () => {
   const { cli, write, deploy, pass, names } = await project();
   await deploy("pr1", "--expires", "1h");
   write('services: {job: {image: web:v1, volumes: ["pr1_data:/d"]}}\nvolumes: {pr1_data: {external: true}}');
@@ -110,7 +110,7 @@ test("a preview's volume that another stack mounts stays, also after that stack 
   expect(names()).toEqual(["media", "pr1_data"]);
 });
 
-test("a preview cannot have a volume with a fixed name, or a time that is not a duration", async () => {
+test("a preview stack is rejected if it has a volume with a fixed name, or if its expiry is not a duration", async () => {
   const { cli, deploy, names } = await project(WITH_VOLUMES.replace("data: {}", "data: {name: pgdata}"));
   expect(await deploy("pr1", "--expires", "1h")).toBe(2);
   expect(cli.stderr).toContain("its volume has the fixed name pgdata");

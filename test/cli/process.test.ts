@@ -47,7 +47,7 @@ test.each(["--version", "stack config", "up --check"])(
   },
 );
 
-test("output that is cut in the middle fails the command, and --json reports it as JSON", () => {
+test("a CLI command fails if its output is cut off midway, and with --json it reports that error as JSON", () => {
   const { code, stderr } = shell("ulimit -f 2; $DAVIT stack config --json > cut.json", folderWithLargeFile());
   expect(code).toBe(1);
   expect(JSON.parse(stderr)).toMatchObject({ error: { message: expect.stringContaining("standard output: EFBIG") } });

@@ -57,7 +57,7 @@ async function project(compose = COMPOSE) {
 }
 
 describe("finding the stack", () => {
-  test("the stack comes from the folder, a parent folder, a flag or a variable", async () => {
+  test("the CLI determines the stack from the current folder, a parent folder, a flag or an environment variable", async () => {
     const { davit, root, cwd } = await project();
     const cases: [string, HarnessOptions][] = [
       ["ps web", {}],
@@ -75,14 +75,14 @@ describe("finding the stack", () => {
     expect((await davit("deploy --dry-run", { cwd: join(cwd, "src") })).stdout).toContain("shop: nothing to change");
   });
 
-  test("ps lists the cluster without arguments, and one stack with its name", async () => {
+  test("`davit ps` lists the whole cluster when given no arguments, and a single stack when given that stack's name", async () => {
     const { davit } = await project("services: { web: { image: web:v1 } }");
     await davit("--project-name blog deploy");
     expect((await davit("ps")).stdout.match(/\w+_web/g)).toEqual(["blog_web", "shop_web"]);
     expect((await davit("ps blog")).stdout.match(/\w+_web/g)).toEqual(["blog_web"]);
   });
 
-  test("unknown names change nothing and say what exists", async () => {
+  test("a command that is given an unknown name changes nothing and lists the names that exist", async () => {
     const { davit, root, running } = await project();
     expect(await davit("stop db wbe")).toMatchObject({
       code: 3,
@@ -96,7 +96,7 @@ describe("finding the stack", () => {
     expect(await running()).toMatchObject({ shop_db: 1, shop_web: 3 });
   });
 
-  test("an error in the file matters only if it hides the stack's name", async () => {
+  test("an error in the Compose file blocks commands on its stack only if the stack's name cannot be determined", async () => {
     const { davit, cwd } = await project();
     writeFileSync(join(cwd, "compose.yaml"), "services: { web: { imgae: '${MISSING:?}' } }");
     expect((await davit("ps web")).code).toBe(0);
@@ -121,7 +121,7 @@ describe("finding the stack", () => {
 });
 
 describe("davit stop and start", () => {
-  test("start brings back the replicas, global tasks and schedules that stop ended, in dependency order", async () => {
+  test("`davit start` restores, in dependency order, the replicas, global tasks and schedules that `davit stop` ended", async () => {
     const { davit, running, backend, client } = await project();
     await davit("service scale shop_web=4");
     const stopped = await davit("stop");
@@ -163,12 +163,15 @@ describe("davit stop and start", () => {
     expect(await running()).toEqual({ shop_web: 1 });
   });
 
-  test.each(["deploy", "restart web", "service scale shop_web=3"])("%s starts a stopped service", async (line) => {
-    const { davit, running } = await project();
-    await davit("stop web");
-    expect((await davit(line)).code).toBe(0);
-    expect(await running()).toMatchObject({ shop_web: 3 });
-  });
+  test.each(["deploy", "restart web", "service scale shop_web=3"])(
+    "a stopped service is started again by %s",
+    async (line) => {
+      const { davit, running } = await project();
+      await davit("stop web");
+      expect((await davit(line)).code).toBe(0);
+      expect(await running()).toMatchObject({ shop_web: 3 });
+    },
+  );
 
   test("a suspended job stays suspended after stop and start", async () => {
     const { davit } = await project();
@@ -186,7 +189,7 @@ describe("davit stop and start", () => {
 });
 
 describe("davit down", () => {
-  test("down asks on a terminal and names the data that it deletes", async () => {
+  test("on a terminal, `davit down` asks for confirmation and names the data that it will delete", async () => {
     const { davit, running } = await project();
     expect(await davit("down -v", { answers: ["n"] })).toMatchObject({
       code: 1,
@@ -199,7 +202,7 @@ describe("davit down", () => {
     expect(Object.keys(await running())).toEqual(["shop_db", "shop_report", "shop_web"]);
   });
 
-  test("down does not ask in a script, and keeps the volumes until -v", async () => {
+  test("in a script, `davit down` does not ask for confirmation, and keeps the volumes unless -v is given", async () => {
     const { davit, client } = await project();
     expect((await davit("down --remove-orphans")).code).toBe(0);
     expect(await client("GET /v1/services")).toEqual([]);
@@ -209,7 +212,7 @@ describe("davit down", () => {
 });
 
 describe("davit deploy SERVICE", () => {
-  test("it changes, removes, starts and restarts no other service", async () => {
+  test("deploying only named services does not change, remove, start or restart any other service", async () => {
     const { davit, client, cwd } = await project();
     await davit("stop agent");
     const others = async () =>
@@ -221,13 +224,14 @@ describe("davit deploy SERVICE", () => {
     expect(await others()).toEqual(before);
   });
 
-  test("it warns about a missing dependency, and refuses an unknown service or another service's port", async () => {
+  test("deploying only named services warns about a missing dependency, and refuses an unknown service or a port that another service uses", async () => {
     const { davit, cwd } = await project();
     await davit("down db");
     const result = await davit("deploy -d web");
     expect(result).toMatchObject({
       code: 0,
-      stderr: "warning: shop_web depends on shop_db, which is not deployed; davit deploy without names deploys both\n",
+      stderr:
+        "warning: shop_web depends on shop_db, which is not deployed; to deploy both, run 'davit deploy' without service names\n",
     });
     expect((await davit("deploy wep")).stderr).toContain("no service 'wep'; did you mean web?");
     writeFileSync(join(cwd, "compose.yaml"), "services: { api: { image: api:v1, ports: ['8080:80'] } }");
@@ -236,7 +240,7 @@ describe("davit deploy SERVICE", () => {
 });
 
 describe("davit stack rollback", () => {
-  test("it returns the services of the last deployment, once", async () => {
+  test("a stack rollback reverts the services of the last deployment, and does so only once", async () => {
     const { davit, versions } = await project();
     expect((await davit("stack rollback")).code).toBe(4);
     await davit("service update --image agent:v2 shop_agent");
@@ -260,7 +264,7 @@ describe("davit stack rollback", () => {
 describe("habits from Docker Compose", () => {
   const WEB = "services: { web: { image: web:v1, ports: ['127.0.0.1:8090:80', '81'] } }";
 
-  test("commands and flags work under Compose's names, and the groups of commands take short names", async () => {
+  test("the CLI accepts Docker Compose's names for commands and flags, and its command groups accept short names", async () => {
     const { davit, running, client, root } = await project();
     const lines = ["scale web=2", "service ps web db", "rollout history web", "job history report", "compose ps", "ls"];
     for (const line of [...lines, "config -q", "deploy --pull missing db", "compose -p shop up -d --pull=always db"])
@@ -291,7 +295,7 @@ describe("habits from Docker Compose", () => {
     ]);
   });
 
-  test("a named service is deployed whatever its profile, and a deployment says why it removes it", async () => {
+  test("a service named on the command line is deployed whatever its profile, and a deployment that removes the service explains why", async () => {
     const { davit, running } = await project(
       "services: { web: { image: web:v1 }, db: { image: db:v1, profiles: [tools] } }",
     );
@@ -302,7 +306,7 @@ describe("habits from Docker Compose", () => {
     );
   });
 
-  test("another project of the same name replaces the stack only after a question, and down -v spares its data", async () => {
+  test("a different project with the same name replaces a stack only after confirmation, and `davit down -v` spares that stack's data", async () => {
     const { davit, cwd, running, client } = await project();
     writeFileSync(
       join(cwd, "compose.yaml"),
@@ -331,7 +335,7 @@ describe("habits from Docker Compose", () => {
     expect(await running()).toEqual({ shop_db: 1 });
   });
 
-  test("a first deployment ends as soon as a task fails that is never restarted", async () => {
+  test("a first deployment ends as soon as a task fails and will never be restarted", async () => {
     const { davit, backend, client, cwd } = await project(WEB);
     writeFileSync(join(cwd, "compose.yaml"), "services: { once: { image: once:v1, restart: 'no' } }");
     backend.model.broken.add("once:v1");
@@ -342,7 +346,7 @@ describe("habits from Docker Compose", () => {
     expect(await davit("deploy once")).toMatchObject({ code: 6, stderr: expect.stringContaining("is not restarted") });
   });
 
-  test("restart warns that it does not send a changed file", async () => {
+  test("`davit restart` warns that it does not apply changes made to the Compose file", async () => {
     const { davit, cwd } = await project(WEB);
     writeFileSync(join(cwd, "a.conf"), "one");
     writeFileSync(join(cwd, "compose.yaml"), "services: { web: { image: web:v1, volumes: ['./a.conf:/a.conf:ro'] } }");
@@ -352,7 +356,7 @@ describe("habits from Docker Compose", () => {
     expect((await davit("restart")).stderr).toContain("shop_web keeps the old content");
   });
 
-  test("a failed release of several services names stack rollback, which never returns to a failed version", async () => {
+  test("when deploying several services fails, the CLI suggests `stack rollback`, which never returns to a failed version", async () => {
     const { davit, backend, versions } = await project();
     backend.run(20_000);
     backend.model.broken.add("web:bad");
@@ -418,7 +422,7 @@ test("a cancelled run suggests a new run, and the rollback of a job warns about 
   expect([await waiting, cli.stderr]).toEqual([6, expect.stringContaining("hint: davit job run shop_seed starts")]);
   await davit("deploy -d", { env: { TAG: "v2" } });
   expect((await davit("service rollback --detach seed")).stderr).toContain(
-    "davit stack rollback shop returns them too",
+    "davit stack rollback shop rolls them back too",
   );
 });
 
@@ -440,7 +444,7 @@ test("an ingress route without a port uses the service's only port", async () =>
   expect((await client("GET /v1/services/{ref}", { ref: "shop_web" })).spec.ingress).toMatchObject([{ port: 80 }]);
 });
 
-test("the commands need a token that may change the stack, and are audited", async () => {
+test("the Compose-style commands require a token that may change the stack, and appear in the audit log", async () => {
   const { davit, clientOf, backend } = await project();
   await davit("deploy", { env: { WEB: "v2" } });
   const lines = ["stop -d web", "start -d web", "stack rollback -d", "job cancel shop_report", "deploy -d web", "down"];

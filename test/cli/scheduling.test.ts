@@ -81,7 +81,7 @@ describe("scheduling", () => {
     cli.elapse(300);
     expect(await done).toBe(0);
     expect(cli.stdout).toBe("n1 is empty\n");
-    expect(cli.stderr).toContain("shop_web.1 has no other node: 1 node is draining\n");
+    expect(cli.stderr).toContain("no other node can run shop_web.1: 1 node is draining\n");
     expect(cli.stderr).toContain("the data of shop_data is still on n1");
     await client("PATCH /v1/nodes/{ref}", { ref: "n1", body: { availability: "active" } });
     expect("drainUntil" in (await client("GET /v1/nodes/{ref}", { ref: "n1" }))).toBe(false);
@@ -191,7 +191,9 @@ describe("scheduling", () => {
     const { backend, cli, client } = await shop({ answers: ["no", "y"] });
     backend.model.node("n2");
     expect(await cli.run("rebalance", "--dry-run")).toBe(0);
-    expect(cli.stdout).toMatch(/^shop_web\.1 +n1 +n2 +tasks of the same version: 1 beside it on n1, 0 on n2$/m);
+    expect(cli.stdout).toMatch(
+      /^shop_web\.1 +n1 +n2 +tasks of the same version: 1 on n1 \(not counting this task\), 0 on n2$/m,
+    );
     expect(cli.stdout).toContain("shop_store stays: its volume shop_data is on one node's disk\n");
     expect(await cli.run("rebalance")).toBe(0);
     expect(cli.stderr).toContain("nothing was moved\n");

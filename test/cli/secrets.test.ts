@@ -56,7 +56,7 @@ describe("davit deploy", () => {
   });
 
   test.each([
-    ["[no-such-program]", "there is no program 'no-such-program' here"],
+    ["[no-such-program]", "there is no program 'no-such-program' on this machine"],
     ["[sh, -c, exit 3]", "sh ended with code 3"],
     ["[printf, '']", "its value is empty"],
   ])("a deploy fails when the command that provides a secret returns no value: %s", async (command, message) => {

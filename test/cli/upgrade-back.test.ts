@@ -69,10 +69,13 @@ test.each([
   ["is another program", "#!/bin/sh\necho 'true (GNU coreutils) 9.1'\n", true],
   ["is empty", "", true],
   ["is cut short", "\u007fELF", true],
-])("the inspection finds out whether a previous binary that %s is broken", async (_, previous, isBroken) => {
-  const host = new KilledHost([], { systemctl: '#!/bin/sh\necho "ExecStart={ path=$FOLDER/davit ; }"\n' });
-  writeFileSync(join(host.folder, "davit"), OLD + "# new", { mode: 0o755 });
-  writeFileSync(join(host.folder, "davit.previous"), previous, { mode: 0o755 });
-  const facts = await inspectCoordinator({ shell: host.shell, socketPath: join(host.folder, "davit.sock") });
-  expect(facts).toMatchObject({ hasPreviousBinary: true, isPreviousBinaryBroken: isBroken });
-});
+])(
+  "when the previous davit binary %s, inspecting the installation determines whether that binary is broken",
+  async (_, previous, isBroken) => {
+    const host = new KilledHost([], { systemctl: '#!/bin/sh\necho "ExecStart={ path=$FOLDER/davit ; }"\n' });
+    writeFileSync(join(host.folder, "davit"), OLD + "# new", { mode: 0o755 });
+    writeFileSync(join(host.folder, "davit.previous"), previous, { mode: 0o755 });
+    const facts = await inspectCoordinator({ shell: host.shell, socketPath: join(host.folder, "davit.sock") });
+    expect(facts).toMatchObject({ hasPreviousBinary: true, isPreviousBinaryBroken: isBroken });
+  },
+);

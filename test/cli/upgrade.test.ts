@@ -105,7 +105,7 @@ describe("davit upgrade", () => {
     if (away !== undefined) backend.model.lose(away);
     expect(await run("--yes")).toBe(0);
     expect(upgraded()).toEqual(["n2", "n3"]);
-    expect(cli.stderr).toContain("not changed: n1. Run the same command again when they are back");
+    expect(cli.stderr).toContain("not connected: n1. Run the same command again when they are back");
   });
 
   const obstacles: readonly (readonly [string, (machine: CoordinatorMachine) => void, string])[] = [

@@ -81,7 +81,7 @@ test("when a restore with --delete-previous fails, davit does not claim that the
   expect(cli.stdout).toContain("before you start the volume's services");
 });
 
-test("after a failed import has deleted the previous data, the empty volume counts as new to its repository", async () => {
+test("after a failed volume import has deleted the previous data, the empty volume is treated as new to its backup repository", async () => {
   const { backend, client } = await shop();
   const [{ id } = expect.fail("no volume")] = backend.model.state.volume.values();
   backend.model.state.volumeBackup.set(id, { id, repository: "/mnt/nas", ownRepositories: ["/mnt/nas"] });
@@ -173,7 +173,7 @@ test.each([
   [{ repository: "n1:/run/backups" }, "/run/backups is in memory"],
   [{ repository: "/var/lib/docker/volumes/shop_data/_data" }, "/var/lib/docker/volumes/shop_data/_data is inside"],
 ])(
-  "backup settings %j that cannot work are shown by the deployment, `volume ls` and `status`",
+  "the unusable backup settings %j are reported by the deployment, by `volume ls` and by `status`",
   async (backup, reason) => {
     const { backend, client } = await shop();
     const { result } = deployStack(shopWith(backup))(backend.model.state, commandContext(backend.model.nowMs));

@@ -34,7 +34,7 @@ async function serveShop(): Promise<Serving & { readonly id: VolumeId }> {
   return { ...serving, id };
 }
 
-test("`volume ls` dates an old copy, and `volume use` restarts the running service on it", async () => {
+test("`volume ls` shows the date of a volume's old copy, and `volume use` restarts the running service on that copy", async () => {
   const { backend, client } = await serveShop();
   const cli = new Harness({ client, nowMs: backend.model.nowMs });
   await cli.run("volume", "ls");
@@ -46,7 +46,7 @@ test("`volume ls` dates an old copy, and `volume use` restarts the running servi
   expect(tasks.map(({ nodeId }) => nodeId)).toEqual([N2]);
 });
 
-test("a move to a node with an old copy says that it keeps that copy, also with --delete-previous if there is space", async () => {
+test("moving a volume to a node with an old copy reports that the copy is kept, even with --delete-previous if there is space", async () => {
   const { client } = await serveShop();
   const cli = new Harness({ client });
   expect(await cli.run("volume", "move", "shop_data", "n2", "--detach", "--delete-previous"), cli.stderr).toBe(0);
@@ -54,7 +54,7 @@ test("a move to a node with an old copy says that it keeps that copy, also with 
   expect(await client("GET /v1/volume-deletions")).toEqual([]);
 });
 
-test("a move that fits only without the target's old copy is refused, and --delete-previous deletes that copy first", async () => {
+test("a volume move is refused if the target node's old copy leaves too little space, unless --delete-previous deletes that copy first", async () => {
   const { backend, client, id } = await serveShop();
   const { state } = backend.model;
   const n3 = backend.model.node("n3");
@@ -67,7 +67,7 @@ test("a move that fits only without the target's old copy is refused, and --dele
   expect(await move("n2")).not.toBe(0);
   expect(cli.stderr).toMatch(/beside the old copy there.*add --delete-previous/s);
   expect(await move("--delete-previous")).not.toBe(0);
-  expect(cli.stderr).toContain("--delete-previous needs the node");
+  expect(cli.stderr).toContain("--delete-previous needs the name of the node");
   expect(await move("n2", "--delete-previous"), cli.stderr).toBe(0);
   expect(cli.stderr).toContain("davit deletes it to make space");
   expect(await client("GET /v1/volume-deletions")).toMatchObject([{ nodes: [{ node: "n2" }] }]);
@@ -78,7 +78,7 @@ test("a move that fits only without the target's old copy is refused, and --dele
   expect(stages()).toEqual(["copy"]);
 });
 
-test("`volume use` refuses without a node, and on a node that has no copy or does not answer", async () => {
+test("`volume use` fails if no node is given, or if the node has no copy of the volume or does not answer", async () => {
   const { backend, client, id } = await serveShop();
   const cli = new Harness({ client });
   await cli.run("volume", "use", "shop_data");
@@ -103,7 +103,7 @@ test("without a terminal, `volume promote` does not ask, and says what it does",
   expect(backend.model.state.volumePin.get(id)?.nodeIds).toEqual([N2]);
 });
 
-test("`node drain` and `node rm` name the second copies on the node", async () => {
+test("`node drain` and `node rm` list the volumes whose second copy is on the node", async () => {
   const { backend, client, id } = await serveShop();
   backend.model.state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: backend.model.nowMs });
   for (const command of ["drain", "rm"]) {
@@ -125,20 +125,23 @@ test("a deployment warns if no second node can take a volume's copy", async () =
 test.each([
   { logs: { nodeIds: [N2], createdOnNodeIds: [N2] }, command: "davit volume move shop_logs n1" },
   { logs: { nodeIds: [], staleNodeIds: [N1] }, command: "davit volume use shop_logs --node n1" },
-])("if a service's volumes keep it from every node, its hint names $command", async ({ logs, command }) => {
-  const { backend, client } = await serveShop();
-  const service = serviceOf("shop", "store", { replicas: 1, volume: "shop_data" });
-  const { container } = service.template;
-  const mounts = container.mounts.flatMap((mount) => [mount, { ...mount, volume: "shop_logs", target: "/logs" }]);
-  const template = { ...service.template, container: { ...container, mounts } };
-  await deploy(client, stackOf("shop", [{ ...service, template }]));
-  const { volume, volumePin } = backend.model.state;
-  for (const { id, name } of volume.values()) if (name === "shop_logs") volumePin.set(id, { id, ...logs });
-  backend.run(20_000);
-  expect((await client("GET /v1/services/{ref}", { ref: "shop_store" })).problem?.hint).toContain(command);
-});
+])(
+  "when a service cannot run on any node because of its volumes, the hint suggests $command",
+  async ({ logs, command }) => {
+    const { backend, client } = await serveShop();
+    const service = serviceOf("shop", "store", { replicas: 1, volume: "shop_data" });
+    const { container } = service.template;
+    const mounts = container.mounts.flatMap((mount) => [mount, { ...mount, volume: "shop_logs", target: "/logs" }]);
+    const template = { ...service.template, container: { ...container, mounts } };
+    await deploy(client, stackOf("shop", [{ ...service, template }]));
+    const { volume, volumePin } = backend.model.state;
+    for (const { id, name } of volume.values()) if (name === "shop_logs") volumePin.set(id, { id, ...logs });
+    backend.run(20_000);
+    expect((await client("GET /v1/services/{ref}", { ref: "shop_store" })).problem?.hint).toContain(command);
+  },
+);
 
-test("`node confirm-dead` releases the new volumes that wait for a host which a restored coordinator does not know", async () => {
+test("when new volumes are waiting for a host that a restored coordinator does not know, `node confirm-dead` ends their wait", async () => {
   const { backend, client } = await serveShop();
   const { state } = backend.model;
   const cluster = clusterOf(state);

@@ -232,7 +232,7 @@ test("`volume ls` shows a volume replica's age, and after the primary node is lo
   volumePin.set(id, { id, nodeIds: [from], createdOnNodeIds: [from], staleNodeIds: [to] });
   expect(await cli.run("volume", "ls")).toBe(0);
   expect(cli.stdout).toContain(`${from}, ${to} (copy, 3 min old)`);
-  expect(cli.stderr).toContain(`the copy of shop_data on ${to} is not renewed: disk full`);
+  expect(cli.stderr).toContain(`the copy of shop_data on ${to} is not being updated: disk full`);
   expect(await cli.run("volume", "prune")).toBe(0);
   expect(cli.stdout).toContain("there is nothing to delete");
   backend.model.lose(from);
@@ -246,7 +246,7 @@ test("`volume ls` shows a volume replica's age, and after the primary node is lo
   expect(cli.stdout).toContain(`shop_data is used on ${to} from now on`);
 });
 
-test("after the node with the data is removed, `status` and `volume promote` lead to the second copy", async () => {
+test("after the node with a volume's data is removed, `status` and `volume promote` guide the user to the volume's second copy", async () => {
   const { backend, client } = await serveShop();
   const to = join(backend, "n2");
   const { volume, volumePin, volumeReplica } = backend.model.state;
@@ -323,7 +323,7 @@ test("`volume move` exits with an error when the move is given up after three fa
   expect(backend.model.state.volumeTransfer.size).toBe(0);
 });
 
-test("`volume move` refuses a node without space, and passes it over if no node is named", async () => {
+test("`volume move` refuses a target node without enough space, and skips such a node when the user names no target", async () => {
   const { backend, client } = await serveShop();
   for (const name of ["n2", "n3"]) join(backend, name);
   const fullNodes = new Set(["n2", "n3"]);

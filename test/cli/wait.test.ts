@@ -86,16 +86,19 @@ describe("waiting for a change", () => {
     [["service", "update", "shop_web", "--image", "web:v3"], "it was changed to version 3"],
     [["service", "scale", "shop_web=0"], "it was scaled to 0"],
     [["stack", "rm", "shop"], "it was removed"],
-  ])("while `service update` waits for its rollout, it exits with 4 if another user runs %j", async (argv, message) => {
-    const { backend, client, cli } = await deployWeb();
-    const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
-    await until(() => cli.stderr.includes("shop_web: converging"));
-    backend.run(500);
-    expect(await new Harness({ client }).run(...argv, "--detach")).toBe(0);
-    backend.run(30_000);
-    expect(await done).toBe(4);
-    expect(cli.stderr).toContain(`davit: shop_web does not run version 2: ${message} while this command waited`);
-  });
+  ])(
+    "while `service update` waits for its rollout, it exits with 4 if another user runs the command %j",
+    async (argv, message) => {
+      const { backend, client, cli } = await deployWeb();
+      const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
+      await until(() => cli.stderr.includes("shop_web: converging"));
+      backend.run(500);
+      expect(await new Harness({ client }).run(...argv, "--detach")).toBe(0);
+      backend.run(30_000);
+      expect(await done).toBe(4);
+      expect(cli.stderr).toContain(`davit: shop_web does not run version 2: ${message} while this command waited`);
+    },
+  );
 
   test("while `service update` waits for its rollout, scaling the service up does not make the command fail", async () => {
     const { backend, client, cli } = await deployWeb();
@@ -148,7 +151,7 @@ describe("waiting for a change", () => {
     expect(await done).toBe(6);
     clearInterval(ticking);
     expect(cli.stderr, "the reason once").toMatch(
-      /^davit: shop_web: shop_web\.\d: 1 node .*CPU.*\n {2}hint: its tasks start as soon as a node can run them/im,
+      /^davit: shop_web: shop_web\.\d: 1 node .*CPU.*\n {2}hint: the service's tasks start as soon as a node can run them/im,
     );
   });
 

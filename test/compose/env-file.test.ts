@@ -41,8 +41,16 @@ describe("env files", () => {
   test("each syntax error in an env file is reported with its line number", () => {
     const { values, problems: found } = parseEnvFile("A='x' y\nB=\"1\"2\n\nnot a line\nC='open\nD=1", {});
     expect(found).toEqual([
-      { line: 1, message: "'y' follows the closing quote of A: put it inside the quotes, or a # before it" },
-      { line: 2, message: "'2' follows the closing quote of B: put it inside the quotes, or a # before it" },
+      {
+        line: 1,
+        message:
+          "'y' follows the closing quote of A: move it inside the quotes, or start it with # to make it a comment",
+      },
+      {
+        line: 2,
+        message:
+          "'2' follows the closing quote of B: move it inside the quotes, or start it with # to make it a comment",
+      },
       { line: 4, message: "'not a line' is not NAME=value" },
       { line: 5, message: "the value of C has no closing quote" },
     ]);

@@ -241,7 +241,7 @@ describe("errors in Compose files", () => {
     ).join("\n");
     expect(text).not.toContain("services.web.build");
     expect(text).toContain("volume 'nowhere' is not declared");
-    expect(text).toContain("stop is not supported yet: it needs a watchdog");
+    expect(text).toContain("'stop' is not supported yet: it needs a watchdog");
     expect(text).toContain("did you mean health?");
   });
 

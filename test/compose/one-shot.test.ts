@@ -11,7 +11,7 @@ test("when a one-off setup service has no restart policy but other services have
     `${STORAGE}  setup:\n    image: minio/mc\n    entrypoint: sh -c "mc mb --ignore-existing s/files"`,
   );
   expect(warnings(loaded)).toEqual([
-    "compose.yaml:4:5 services.setup: has no restart policy: davit restarts the container whenever it exits, Docker Compose does not. Set restart: on-failure if it should run once, else restart: always",
+    "compose.yaml:4:5 services.setup: has no restart policy: davit restarts the container whenever it exits, Docker Compose does not. Set 'restart: on-failure' if it should run once, otherwise 'restart: always'",
   ]);
   expect(services(loaded)["setup"]?.template.restart.condition).toBe("any");
 });

@@ -26,7 +26,7 @@ describe("secrets that a service uses", () => {
     ["{environment: DB}", { environment: { DB: "" } }, "secrets.db.environment: variable DB is empty"],
     ["{external: true, file: ./db.txt}", {}, "secrets.db: is external, so it has no file: remove one of the two"],
     ["{}", {}, "secrets.db: needs exactly one of file, environment, external and x-davit.command"],
-    ["{x-davit: {}}", {}, "secrets.db.x-davit: needs command, whose output is the value"],
+    ["{x-davit: {}}", {}, "secrets.db.x-davit: needs 'command', whose output is the secret's value"],
   ] as const)(
     "the invalid secret definition %s is rejected with its key path and the reason",
     (secret, options, message) => {

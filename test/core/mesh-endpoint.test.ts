@@ -19,6 +19,6 @@ test.each([
   "host:0",
   "host:70000",
   `${"a".repeat(500)}.com`,
-])("%j is rejected as an invalid mesh endpoint", (text) => {
+])("the value %j is rejected as an invalid mesh endpoint", (text) => {
   expect(() => parseMeshEndpoint(text)).toThrow(/^invalid endpoint: /);
 });

@@ -72,7 +72,7 @@ test("when a node refuses the coordinator, the reported problem warns that the n
   expect(problem?.remedy).toContain("published ports may fail or serve old versions");
 });
 
-test("in a tie, the first problem says that the coordinator changes nothing, and the accepting node is not to be confirmed dead", () => {
+test("when equally many nodes accept and refuse the coordinator, the first problem says it changes nothing and the accepting node must not be confirmed dead", () => {
   const accepting = nodeView("n1", { id: "accepting", presence: "silent" });
   const problems = problemsIn({
     nodes: [
@@ -90,7 +90,7 @@ test("in a tie, the first problem says that the coordinator changes nothing, and
     ["n0", "error", true],
     ["n1", "warning", false],
   ]);
-  expect(problems[0]?.summary).toContain("the coordinator changes nothing");
+  expect(problems[0]?.summary).toContain("the coordinator makes no changes");
   expect(problems[0]?.reason).toMatch(/^too few nodes accept it.*run as root on n2: repair$/);
 });
 
@@ -146,8 +146,8 @@ test("expiring and unissued certificates are reported as problems, with errors l
   ] as const;
   expect(problemsIn({ certificates }).map((each) => `${each.severity} ${each.subject.name} ${each.summary}`)).toEqual([
     "error in -1 has expired",
-    "error new gets no new certificate",
-    "warning again gets no new certificate",
+    "error new could not be issued or renewed",
+    "warning again could not be issued or renewed",
     "warning in 13 expires soon",
   ]);
 });
@@ -175,7 +175,7 @@ test("when a volume's backup repository no longer exists, the reported problem s
   expect(problemsIn({ volumes: [{ ...VOLUME, backup: { failures } }] })[0]?.remedy).toContain("name another path");
 });
 
-test("a node whose container runtime fails has a warning, unless the service is the cause or a later task runs there", () => {
+test("a node gets a warning when its container runtime fails, unless the service caused the failure or a later task runs on that node", () => {
   const node = nodeView("n1");
   const rejected = {
     ...taskView("web.1"),
@@ -192,7 +192,7 @@ test("a node whose container runtime fails has a warning, unless the service is 
   expect(reasonsWith(running, { ...running, nodeId: node.id })).toEqual([]);
 });
 
-test("if Docker is down on a full disk, the remedy is to free space", () => {
+test("when Docker is down on a node with a full disk, the reported problem suggests freeing space", () => {
   const conditions = [
     { name: "engine", reason: "down" },
     { name: "disk", reason: "no room" },
@@ -202,7 +202,7 @@ test("if Docker is down on a full disk, the remedy is to free space", () => {
 });
 
 test.each(["davit node update n1 --host-key SHA256:a+b/c", "davit node update n1 --address 192.0.2.22:2222"])(
-  "if the message of a lost node has the command '%s', that command is the whole remedy",
+  "when a lost node's status message contains the command '%s', the reported problem suggests only that command",
   (command) => {
     const [problem] = problemsIn({ nodes: [nodeView("n1", { presence: "lost", message: `it changed: ${command}` })] });
     expect(problem?.remedy.match(/davit .*/)?.[0]).toBe(command);

@@ -62,7 +62,7 @@ describe("sleeping and waking", () => {
   test("a scale-to-zero service runs its minimum replicas while idle and all replicas once woken, and each transition emits an event", () => {
     const state = stateWith();
     const asleep = scaleDownIdle(state, [ID]);
-    expect(asleep.events[0]?.message).toBe("service web asleep: no connections; no task until the next one");
+    expect(asleep.events[0]?.message).toBe("service web asleep: no connections; no task until the next connection");
     applyChanges(state, asleep.changes);
     expect(desiredReplicas(serviceOf(state))).toBe(0);
     expect(scaleDownIdle(state, [ID]).changes).toEqual([]);

@@ -7,7 +7,7 @@ import { encodeFrame, FrameDecoder } from "../../src/core/protocol/codec.ts";
 import type { Frame } from "../../src/core/protocol/frames.ts";
 import { parseRecord, serializeRecord } from "../../workers/store/stored-names.ts";
 
-test("a translation renames nested fields and the items of lists, and keeps unknown fields and the order", () => {
+test("translating field names for serialization also renames fields in nested objects and list items, and preserves unknown fields and field order", () => {
   type Order = { total: number; items?: { price: number }[]; buyer?: { name: string } | null };
   const names = createNameTranslator<Order>({
     total: "sum",
@@ -20,7 +20,7 @@ test("a translation renames nested fields and the items of lists, and keeps unkn
   expect(JSON.stringify(names.toSerialized(order))).toBe(stored);
 });
 
-test("a volume's pin is stored with the names of version 0.2.0", () => {
+test("the record that pins a volume to a node is stored with the field names of davit 0.2.0", () => {
   const stored = '{"id":"v","nodeIds":["a"],"madeOn":["a"],"old":["b"],"isRenewed":true}';
   const pin = parseRecord("volumePin", stored);
   expect(pin).toEqual({ id: "v", nodeIds: ["a"], createdOnNodeIds: ["a"], staleNodeIds: ["b"], hasReplacedData: true });
@@ -65,7 +65,7 @@ test.each<[Frame, object]>([
     { type: "configUnavailable", config: "c" },
     { type: "noConfig", config: "c" },
   ],
-])("the frame %j is sent as version 0.2.0 expects it", (frame, wire) => {
+])("the protocol frame %j is sent in the format that davit 0.2.0 expects", (frame, wire) => {
   const bytes = encodeFrame(frame);
   expect(JSON.parse(new TextDecoder().decode(bytes))).toEqual(wire);
   expect(new FrameDecoder().push(bytes)).toEqual([frame]);

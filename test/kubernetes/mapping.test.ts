@@ -123,10 +123,13 @@ describe("schedules", () => {
     ["europe/berlin", { timeZone: "Europe/Berlin" }],
     ["+02:00", { timeZone: "Etc/GMT-2" }],
     ["+05:30", { suspend: true }],
-  ])("the time zone %s is exported under its IANA name, or else the CronJob is suspended", (timezone, expected) => {
-    const { manifests } = scheduled("", { schedule: { cron: "0 3 * * *", timezone } });
-    expect(findManifest(manifests, "CronJob backup")["spec"]).toMatchObject(expected);
-  });
+  ])(
+    "the Kubernetes export writes the time zone %s under its IANA name, or suspends the CronJob if there is no such name",
+    (timezone, expected) => {
+      const { manifests } = scheduled("", { schedule: { cron: "0 3 * * *", timezone } });
+      expect(findManifest(manifests, "CronJob backup")["spec"]).toMatchObject(expected);
+    },
+  );
 
   test("an exported CronJob omits the schedule's seconds, and is suspended if Kubernetes cannot parse the schedule; the export notes both", () => {
     const late = scheduled("15 0 3 * * *");
@@ -245,7 +248,7 @@ describe("networks", () => {
     const { manifests, said } = exported(stack);
     expect(manifests.filter(({ kind }) => kind === "NetworkPolicy")).toEqual([]);
     expect(said).toEqual([
-      "networks.back: internal: its services can connect to everything",
+      "networks.back: internal: in Kubernetes, the services on this network can connect to everything",
       "networks: services without a common network can connect to each other",
     ]);
   });
@@ -420,11 +423,11 @@ describe("export options", () => {
       { host: "a.example.org", service: "web" },
       "does not have exactly one known TCP port",
     ],
-  ])("the export rejects an Ingress for %s", (_, route, reason) => {
+  ])("the Kubernetes export rejects an Ingress for %s", (_, route, reason) => {
     expect(() => exportStack(stack, { ...OPTIONS, ingress: [route] })).toThrow(reason);
   });
 
-  test("the export rejects an Ingress host that is listed twice", () => {
+  test("the Kubernetes export rejects an Ingress host that is listed twice", () => {
     const route = { host: "a.example.org", service: "web", port: 80 };
     expect(() => exportStack(stack, { ...OPTIONS, ingress: [route, route] })).toThrow("it is listed twice");
   });
@@ -438,7 +441,7 @@ describe("export options", () => {
     expect(findManifest(manifests, "Service web")["spec"]).toMatchObject({ ports: [{ port: 80 }, { port: 81 }] });
   });
 
-  test("the export rejects moving a variable into a Secret when no service has that variable", () => {
+  test("the Kubernetes export refuses to move a variable into a Secret when no service has that variable", () => {
     expect(() => exportStack(stack, { ...OPTIONS, secretEnv: ["TOKEN"] })).toThrow("no service has such a variable");
   });
 });

@@ -141,7 +141,7 @@ describe("davit backup", () => {
     [["secret.key", "davit.db"], "davit.db-wal is missing"],
     [["davit.db", "davit.db-wal"], "secret.key is missing"],
   ])(
-    "the coordinator refuses to start from a data directory that contains only %j, and names the missing file",
+    "the coordinator refuses to start from a data directory that contains only the files %j, and names the missing file",
     async (kept, problem) => {
       const dataDir = mkdtempSync(join(folder, "part-"));
       for (const name of kept) cpSync(join(first.dataDir, name), join(dataDir, name));

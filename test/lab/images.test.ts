@@ -145,7 +145,7 @@ test("an image push resumes automatically after the coordinator is killed in the
   expect(await versions()).toEqual(["large", "large", "large"]);
 });
 
-test("a tag that moves in the registry changes the code only with --pull, and a rollback brings the old code back", async () => {
+test("when a registry tag points to a new image, a service runs the new code only after --pull, and a rollback restores the old code", async () => {
   const blog = new LabStack(cluster, "blog");
   const files = join(cluster.coordinator.dataDir, "moving");
   mkdirSync(files);
@@ -189,7 +189,7 @@ function readRecipes(): Readonly<Record<"deploy" | "preview" | "remove", string>
   ];
 }
 
-test("the manual's CI recipes deploy a commit, create a preview and remove it, with a token", async () => {
+test("the CI recipes in the manual use a token to deploy a commit, create a preview stack and remove that preview", async () => {
   const create = ["token", "create", "ci", "--role", "deployer", "--expires", "365d"];
   const { token } = await cluster.coordinator.json<TokenCreated>(create);
   const git = (line: string) =>
@@ -223,7 +223,7 @@ test("the manual's CI recipes deploy a commit, create a preview and remove it, w
   }
 });
 
-test("run --build runs the new code before it is deployed", async () => {
+test("`davit run --build` runs new code that has not been deployed yet", async () => {
   await edit("next", 1_000);
   expect(await davit(["run", "--build", "web", "sh", "-c", "echo $WEB_VERSION"])).toBe("next");
   expect(await versions()).toEqual(["ci1"]);

@@ -178,7 +178,7 @@ describe("job runs", () => {
     for (const node of cluster.nodes) expect(logs).toMatch(new RegExp(`\\b${node}$`, "m"));
   });
 
-  test("a run that exceeds its timeout fails, and its container is stopped", async () => {
+  test("a job run fails when it exceeds its timeout, and its container is stopped", async () => {
     const result = await use("slow").deploy({ wait: script("sleep 60", { job: { timeout: "8s" } }) });
     expect(result.exitCode).not.toBe(0);
     expect(`${result.stdout}${result.stderr}`).toContain("run 1 failed: it took longer than 8 s");

@@ -108,9 +108,9 @@ const { template } = withEnvironment(0);
 const preStop = [{ argv: ["x".repeat(9 * MIB)], env: {} }];
 const largeHook = { template: { ...template, container: { ...template.container, preStop } } };
 const STORED: readonly (readonly [string, ServiceSpec, string])[] = [
-  ["environment", withEnvironment(9 * MIB), "cannot send the tasks of ci_big: 9.1 MiB"],
-  ["stop hooks", { ...withEnvironment(0), ...largeHook }, "cannot send the tasks of ci_big: 9.1 MiB"],
-  ["routes", withRoutes(9 * MIB), "cannot send the ingress routes of ci_big: 9.1 MiB"],
+  ["environment", withEnvironment(9 * MIB), "cannot send the tasks of ci_big: their size (9.1 MiB)"],
+  ["stop hooks", { ...withEnvironment(0), ...largeHook }, "cannot send the tasks of ci_big: their size (9.1 MiB)"],
+  ["routes", withRoutes(9 * MIB), "cannot send the ingress routes of ci_big: their size (9.1 MiB)"],
 ];
 test.each(STORED)(
   "an already stored service with 9 MiB of %s is reported and logged, blocks no other service, and can be removed",

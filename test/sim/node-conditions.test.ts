@@ -61,7 +61,7 @@ test.each(Object.entries(FAULTS))(
   },
 );
 
-test("a taken port 80 is the reason of the condition ingress, and no network error besides", () => {
+test("when port 80 is in use, the node reports this as the reason for its 'ingress' condition, and reports no additional network error", () => {
   const { cluster, host } = start();
   host.rules.isIngressPortTaken = true;
   cluster.run(SETTLE_MS);
@@ -69,7 +69,7 @@ test("a taken port 80 is the reason of the condition ingress, and no network err
   expect([conditions?.ingress?.reason, networkError]).toEqual(["port 80 is taken by nginx", undefined]);
 });
 
-test("a fault that comes and goes every few seconds does not end its condition", () => {
+test("a node keeps reporting a condition while the fault behind it comes and goes every few seconds", () => {
   const { cluster, host } = start();
   for (let round = 0; round < 5; round++)
     for (const isFull of [true, false]) {
@@ -79,17 +79,20 @@ test("a fault that comes and goes every few seconds does not end its condition",
     }
 });
 
-test.each([2, 3])("no node of %i gets the condition mesh when a peer is off for a while and returns", (nodes) => {
-  const { cluster, host } = start(nodes);
-  const hasMeshCondition = (): boolean => conditionsOf(cluster).some((text) => text.endsWith("mesh"));
-  host.powerOff();
-  cluster.run(2 * SETTLE_MS, hasMeshCondition);
-  host.powerOn();
-  cluster.run(SETTLE_MS, hasMeshCondition);
-  expect(conditionsOf(cluster)).toEqual([]);
-});
+test.each([2, 3])(
+  "in a cluster of %i nodes, none reports the 'mesh' condition when a peer is off for a while and then returns",
+  (nodes) => {
+    const { cluster, host } = start(nodes);
+    const hasMeshCondition = (): boolean => conditionsOf(cluster).some((text) => text.endsWith("mesh"));
+    host.powerOff();
+    cluster.run(2 * SETTLE_MS, hasMeshCondition);
+    host.powerOn();
+    cluster.run(SETTLE_MS, hasMeshCondition);
+    expect(conditionsOf(cluster)).toEqual([]);
+  },
+);
 
-test("of two nodes, the one whose firewall drops input gets the condition mesh", () => {
+test("in a two-node cluster, the node whose firewall drops incoming packets gets the 'mesh' condition", () => {
   const { cluster, host } = start(2);
   host.dropsMeshInput = true;
   cluster.run(SETTLE_MS);
@@ -105,7 +108,7 @@ function killOnFullDisk(cluster: Cluster): Host {
   return home;
 }
 
-test("a task that its node cannot create moves to another node", () => {
+test("when a node cannot create a task's container, the task moves to another node", () => {
   const { cluster } = start();
   deploy(cluster, { replicas: 1 });
   const home = killOnFullDisk(cluster);
@@ -113,7 +116,7 @@ test("a task that its node cannot create moves to another node", () => {
   expect([...cluster.state.taskStatus.values()][0]?.reason).toMatch(/^the node's disk is full/);
 });
 
-test("once its disk has room again, a node gets tasks of the service that had failed there", () => {
+test("once a node's disk has free space again, the node gets tasks of the service that had failed there", () => {
   const { cluster } = start();
   deploy(cluster, { replicas: 1 });
   const home = killOnFullDisk(cluster);
@@ -123,7 +126,7 @@ test("once its disk has room again, a node gets tasks of the service that had fa
   expect(hostsWithContainers(cluster)).toHaveLength(3);
 });
 
-test("a task that its node cannot create stays if it writes to a folder of that host", () => {
+test("when a node cannot create a task's container, the task stays on that node if it writes to a host folder there", () => {
   const { cluster } = start();
   const mounts = [{ kind: "bind", source: "/srv/db", target: "/data", readOnly: false, createSource: true }] as const;
   deploy(cluster, { replicas: 1, template: { container: { ...template().container, mounts } } });
@@ -133,7 +136,7 @@ test("a task that its node cannot create stays if it writes to a folder of that 
   expect(hostsWithContainers(cluster).map((host) => host === home)).toEqual([true]);
 });
 
-test("a task that no node can create moves only twice", () => {
+test("when no node can create a task's container, the task is moved only twice", () => {
   const { cluster } = start(5);
   for (const host of cluster.nodes) setDiskFull(host, true);
   deploy(cluster, { replicas: 1 });

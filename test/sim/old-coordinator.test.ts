@@ -133,7 +133,7 @@ test("when two coordinators are each accepted by one node, confirming one of tho
   expect(deployEverywhere(cluster)).toEqual(["n2"]);
 });
 
-test("an old coordinator changes nothing while the node that would decide its majority is off, and exits when that node rejects it", () => {
+test("while the node with the deciding vote is off, an old coordinator changes nothing, and it exits once that node rejects it", () => {
   const { cluster, old } = split(3, ({ nodes }) => nodes[2]?.powerOff());
   expect(old.refused).toBeUndefined();
   expect(deployEverywhere(cluster, old)).toEqual([]);

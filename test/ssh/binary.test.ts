@@ -86,7 +86,7 @@ test.each([
   expect([read("davit"), names()]).toEqual([OLD, ["davit"]]);
 });
 
-test("when the uploaded binary dies of an illegal instruction, the hint is about the processor", async () => {
+test("when the uploaded agent binary crashes with an illegal instruction, the error's hint points to the host's processor", async () => {
   const text = "#!/bin/sh\nkill -ILL $$\n";
   const { host, path } = hostWithOld();
   const dying = { gz: gzipSync(text), sha256: createHash("sha256").update(text).digest("hex") };

@@ -33,7 +33,7 @@ describe("SSH targets", () => {
   });
 
   test.each(["", "@host", "a b", "-oProxyCommand=x", "host:99999", "host;id"])(
-    "%j is rejected as an SSH target",
+    "the value %j is rejected as an SSH target",
     (text) => {
       expect(() => parseTarget(text)).toThrow("write [user@]host[:port]");
     },

@@ -26,7 +26,7 @@ async function install(plan: Parameters<typeof installScriptArgv>[0], dockerFlag
   return { calls: read("calls").trim().split("\n"), read };
 }
 
-test("with apt, the script writes daemon.json, repairs dpkg, updates the lists, installs Docker and starts it", async () => {
+test("with apt, the installation script writes daemon.json, repairs dpkg, updates the package lists, and installs and starts Docker", async () => {
   expect((await install({ ...DOCKER, refresh: true })).calls).toEqual([
     "dpkg -a (configured)",
     "apt-get update (configured)",
@@ -35,12 +35,12 @@ test("with apt, the script writes daemon.json, repairs dpkg, updates the lists, 
   ]);
 });
 
-test("with dnf, daemon.json is written after the installation, which brings the distribution's flags", async () => {
+test("with dnf, daemon.json is written after Docker is installed, because the package brings the distribution's own Docker flags", async () => {
   const { calls } = await install({ ...DOCKER, with: "dnf", packages: ["moby-engine"] });
   expect(calls).toEqual(["dnf moby-engine", "systemctl docker (configured)"]);
 });
 
-test("installing only tools leaves Docker alone and disables the distribution's haproxy unit", async () => {
+test("when a host needs only tools, the installation script leaves Docker alone and disables the distribution's haproxy unit", async () => {
   const { calls } = await install({ with: "apt", packages: ["haproxy", "rsync"], refresh: false });
   expect(calls).toEqual(["dpkg -a", "apt-get rsync", "systemctl haproxy"]);
 });

@@ -24,7 +24,7 @@ async function messagesWith(programs: Readonly<Record<string, string>>, where: s
   return checkPreflight(facts, context).flatMap((finding) => (finding.where === where ? [finding.message] : []));
 }
 
-test("the clock of Ubuntu 26.04 is read correctly, although its date prints nanoseconds for %3N", async () => {
+test("davit reads the clock of an Ubuntu 26.04 host correctly, although the date command there prints nanoseconds for %3N", async () => {
   const date = `#!/bin/sh\necho "$1" | sed 's/^+//; s/%s/${NOW_MS / 1_000}/; s/%3*N/123456789/'\n`;
   expect(await messagesWith({ date }, "clock")).toEqual([]);
 });
@@ -39,7 +39,7 @@ test("a host with Docker from snap cannot join", async () => {
   expect(await messagesWith({ systemctl }, "engine")).toEqual([expect.stringContaining("installed as a snap")]);
 });
 
-test("a processor without SSE4.2 cannot join, and an arm64 processor has no such flag to check", () => {
+test("a host whose processor lacks SSE4.2 cannot join, but this requirement does not apply to arm64 hosts", () => {
   expect(checkPreflight(factsOf({ "cpu-flags": "flags\t\t: fpu sse sse2 pni cx16" }), context)).toMatchObject([
     { where: "processor", isBlocking: true, hint: expect.stringContaining("kvm64") },
   ]);
@@ -61,7 +61,7 @@ test("a join warns if SELinux is enforcing", () => {
   expect(checkPreflight(factsOf({ selinux: "0" }), context)).toEqual([]);
 });
 
-test("the agent and the proxy start through a program that SELinux labels bin_t, which makes them normal services", () => {
+test("the agent and the proxy are started through a program labelled bin_t, so that SELinux treats them as normal services", () => {
   const proxyUnit = renderUnit({ directory: "/var/lib/davit/ingress", runtimeDirectory: "/run/davit-ingress" });
   for (const unit of [AGENT_UNIT, proxyUnit]) expect(unit).toMatch(/^ExecStart=\/usr\/bin\/env /m);
 });

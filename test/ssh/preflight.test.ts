@@ -135,7 +135,7 @@ describe("preflight checks", () => {
     expect(hasLeftovers(driven, { ...context, takesOver: true })).toBe(false);
   });
 
-  test("joining a host cleans up files left from when it was a removed node, and continues an interrupted join", () => {
+  test("joining a host cleans up files left over from its earlier removal from a cluster, and continues an interrupted join", () => {
     const file = (more: object): string =>
       JSON.stringify({ clusterId: CLUSTER, nodeId: "x", nodeName: "old", ...more });
     const removed = { ...context, removed: new Set(["x"]) };
@@ -169,7 +169,7 @@ describe("preflight checks", () => {
   test("when sshd forbids forwarding, the preflight checks report the resulting limitations but still let the host join", () => {
     const findings = checkPreflight(factsOf({ sshd: "disableforwarding yes" }), context);
     expect(findings.map((finding) => finding.isBlocking)).toEqual([false, false]);
-    expect(findings[0]?.message).toContain("only 8 logs and commands");
+    expect(findings[0]?.message).toContain("only 8 log streams and commands");
   });
 
   test("an sshd whose AllowUsers and AllowGroups include davit passes preflight", () => {
@@ -236,16 +236,16 @@ describe("a host with the files of a member", () => {
   const node = JSON.stringify({ nodeId, clusterId: CLUSTER });
   const connected = { ...context, connected: new Set([nodeId]) };
 
-  test("the host is a clone if the coordinator is connected to that member on another host", () => {
+  test("a joining host counts as a clone of a node if the coordinator is connected to that node on another host", () => {
     expect(originalOf(factsOf({ node }), connected)).toBe("web-1");
     expect(hasLeftovers(factsOf({ node }), connected)).toBe(true);
   });
 
-  test("the host is no clone if the coordinator's connection ends on it", () => {
+  test("a joining host does not count as a clone of a node if the coordinator's connection to that node leads to this same host", () => {
     expect(hasLeftovers(factsOf({ node, driven: "yes" }), connected)).toBe(false);
   });
 
-  test("while the member is lost, the host keeps its identity, and the hint has the whole command", () => {
+  test("when a joining host has the identity of a lost node, the host keeps that identity, and the hint shows the complete command to run", () => {
     expect(hasLeftovers(factsOf({ node }), context)).toBe(false);
     expect(checkPreflight(factsOf({ node }), context)[0]?.hint).toContain(
       "davit node update web-1 --address 192.0.2.11",

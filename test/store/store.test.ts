@@ -275,7 +275,7 @@ describe("migrations", () => {
     expect(copies).toBe(0);
   });
 
-  test("a database is saved before its first migration step, and a database from a newer davit is rejected", () => {
+  test("a copy of the database is saved before the first migration step, and a database from a newer davit is rejected", () => {
     const database = new Database(":memory:");
     migrate(database, MIGRATIONS.slice(0, 1), () => undefined);
     const copies: number[] = [];

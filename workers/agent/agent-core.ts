@@ -37,7 +37,10 @@ import { Reconciler } from "./tasks/reconciler.ts";
 
 const KEPT_IMAGES_TIMEOUT_MS = 5_000;
 
-/** The stores that are loaded from the node's disk at startup. */
+/**
+ * The stores that are loaded from the node's disk at startup. `runs` holds the agent's record of each task that it
+ * runs. An epoch identifies one start of the coordinator, and `routes` is the network configuration.
+ */
 type LoadedStores = {
   readonly epochs: EpochStore;
   readonly lease: LeaseStore;

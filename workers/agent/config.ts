@@ -43,7 +43,7 @@ export function readNodeConfig(configDir: string): NodeConfig {
     !isId(nodeId) ||
     !isId(clusterId)
   ) {
-    throw notJoinedError(`${configDir}/node.json does not name node and cluster`);
+    throw notJoinedError(`${configDir}/node.json does not identify the node and its cluster`);
   }
   if (!Array.isArray(issuers)) throw notJoinedError(`${configDir}/issuers.json is not a list of keys`);
   const issuerKeys = issuers.map((key: unknown) => (typeof key === "string" ? key : JSON.stringify(key)));

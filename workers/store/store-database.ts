@@ -211,7 +211,7 @@ export class StoreDatabase {
     if (index === precondition.index) return;
     throw new DavitError(
       "out_of_sequence",
-      `cannot change ${precondition.kind} ${precondition.id}: its index is ${index}, not ${precondition.index}`,
+      `cannot change ${precondition.kind} ${precondition.id}: its index (version counter) is ${index}, not ${precondition.index}`,
       {
         hint: "somebody changed it in the meantime: read it again, then repeat the change",
       },
@@ -265,7 +265,7 @@ function staleCoordinatorError(ownEpoch: number, newest: number): DavitError {
     "forked_history",
     `cannot save the change: another coordinator uses this database (its epoch is ${newest}, this coordinator's is ${ownEpoch})`,
     {
-      hint: "another coordinator was started with this database: stop this one",
+      hint: "another coordinator was started with this database: stop the coordinator that reports this error",
     },
   );
 }
@@ -324,7 +324,7 @@ export function downgradeDatabase(dataDir: string, toVersion: number): void {
 }
 
 export const DAMAGED_FILE_HINT =
-  "stop everything that uses it, keep the file, and start from the newest file of `davit backup`; running containers are not affected";
+  "stop everything that uses the damaged file, keep that file, and start from the newest backup made by `davit backup`; running containers are not affected";
 
 function pragmasOf(database: Database): Pragmas {
   const synchronous = database.query<{ synchronous: number }, []>("PRAGMA synchronous").get()?.synchronous ?? -1;

@@ -47,9 +47,9 @@ export function throwIfLogIsNeeded(database: Database, path: string): void {
   database.close();
   throw new DavitError(
     "storage_failed",
-    `cannot open ${path}: ${path}-wal is missing, which has the newest changes. Was ${path} copied while davit was running?`,
+    `cannot open ${path}: ${path}-wal is missing, and that file holds the newest changes. Was ${path} copied while davit was running?`,
     {
-      hint: "restore davit.db-wal next to it, or start from a backup (davit backup). If it is lost for good, start once with --accept-lost-changes: davit continues with the older state",
+      hint: "restore davit.db-wal next to davit.db, or start from a backup (davit backup). If davit.db-wal is lost for good, start once with --accept-lost-changes: davit continues with the older state",
     },
   );
 }

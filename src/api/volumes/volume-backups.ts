@@ -125,7 +125,9 @@ function readerNodeOf(world: World, name: string, volume: Volume | undefined, no
   if (nodeRef !== undefined) return findByNameOrId("node", world.state.node.values(), nodeRef);
   const node = chooseReaderNode(world, volume?.id);
   if (node !== undefined) return node;
-  throw new DavitError("unavailable", `list the backups of ${name}: no node answers`, { hint: "see davit node ls" });
+  throw new DavitError("unavailable", `cannot list the backups of ${name}: no node answers`, {
+    hint: "see davit node ls",
+  });
 }
 
 function snapshotView({ atMs, ...rest }: Snapshot): SnapshotView {

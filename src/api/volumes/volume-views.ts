@@ -20,9 +20,10 @@ import { volumeBackupView } from "./volume-backups.ts";
 const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is back";
 
 /**
- * Builds the view of a volume. `replicas` and `replica` refer to per-replica volumes (one volume for each replica of a
- * service). `copy` is the standby copy of the data on another node, and `oldOn` lists the nodes with stale data.
- * `replaced` is set if this volume preserves data that an import or restore overwrote; it names the original volume.
+ * Builds the view of a volume. The fields `replicas` and `replica` refer to per-replica volumes (one volume for each
+ * replica of a service). `copy` is the standby copy of the data on another node; `replicaView` builds it, and it is
+ * unrelated to service replicas. `oldOn` lists the nodes with stale data. `replaced` is set if this volume preserves
+ * data that an import or restore overwrote; it names the original volume.
  */
 export function volumeView(state: State, volume: Volume): VolumeView {
   const { id, name, stack, driver, external, index, replica, originalName } = volume;

@@ -62,9 +62,13 @@ function checkNewContext({ env }: CliContext, added: SavedContext): void {
     });
   const existing = readContexts(env).contexts.find((other) => other.name === name);
   if (existing !== undefined && !isSameCluster(existing, added))
-    throw new DavitError("already_exists", `cannot add the context ${name}: it exists, for ${existing.host}`, {
-      hint: `use another name, or remove it first: davit context rm ${name}`,
-    });
+    throw new DavitError(
+      "already_exists",
+      `cannot add the context ${name}: it already exists and points to ${existing.host}`,
+      {
+        hint: `use another name, or remove it first: davit context rm ${name}`,
+      },
+    );
 }
 
 async function readToken(context: CliContext, host: string): Promise<string> {

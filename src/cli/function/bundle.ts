@@ -51,12 +51,15 @@ export async function bundleFunction(path: string, cwd: string): Promise<BundleR
     );
   const nativeAddon = inputs.find((name) => name.endsWith(".node"));
   if (nativeAddon !== undefined)
-    return failure(`needs the native addon ${basename(nativeAddon)}: use a package without one, or an image`, sources);
+    return failure(
+      `needs the native addon ${basename(nativeAddon)}: use a package without one, or deploy a container image instead`,
+      sources,
+    );
   const { files, map } = await collectOutputFiles(output, dirname(entry));
   const bytes = [...files.values()].reduce((sum, { length }) => sum + length, 0);
   if (bytes > MAX_BUNDLE_BYTES)
     return failure(
-      `has ${formatMib(bytes)} including its imports, and the maximum is ${formatMib(MAX_BUNDLE_BYTES)}: import less, or use an image`,
+      `has ${formatMib(bytes)} including its imports, and the maximum is ${formatMib(MAX_BUNDLE_BYTES)}: import less, or deploy a container image instead`,
       sources,
     );
   const compressedFiles = [...files, [`${BUNDLE_MAIN}.map`, map] as const].map(

@@ -61,7 +61,7 @@ async function checkSafeToDeploy(context: CliContext, name: string, flags: Funct
   if (unrelatedService !== undefined)
     throw new DavitError(
       "conflict",
-      `cannot deploy ${name}: that would replace the stack ${stack} with its service ${unrelatedService.name}`,
+      `cannot deploy ${name}: that would replace the stack ${stack}, which contains the service ${unrelatedService.name}`,
       {
         hint: "choose another name with --name",
       },
@@ -80,7 +80,7 @@ async function printAddresses(context: CliContext, name: string, { publish }: Fu
     if (certificate !== "valid")
       printInfo(
         context,
-        `the certificate for ${host} is not there yet${certificateError === undefined ? "" : ` (${certificateError})`}. The name must point to a node; see davit certificate ls`,
+        `the certificate for ${host} is not there yet${certificateError === undefined ? "" : ` (${certificateError})`}. The host name must resolve to a node; see davit certificate ls`,
       );
   }
   if (publish !== undefined) printResult(context, `HTTP on port ${publish} of every node`);
@@ -102,7 +102,7 @@ const dev = buildCommand<DevFlags, [string], CliContext>({
         brief: "port on 127.0.0.1; 0 takes a free one",
       },
       ...RUN_FLAGS,
-      scheduled: { kind: "boolean", brief: "call its scheduled handler once, and exit", default: false },
+      scheduled: { kind: "boolean", brief: "call the function's 'scheduled' handler once, and exit", default: false },
     },
   },
   async func(flags, file) {

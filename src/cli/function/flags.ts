@@ -90,7 +90,7 @@ export function resolveFunctionName(path: string, explicitName: string | undefin
   const name = explicitName ?? defaultName.toLowerCase().replaceAll(/[^a-z0-9]+/g, "-");
   if (NAME_PATTERN.test(name)) return name;
   throw new DavitError("invalid_input", `'${name}' is not a valid name of a function`, {
-    hint: "set one with --name: at most 24 lower-case letters, digits and -, not starting with - or x-",
+    hint: "set one with --name: at most 24 lower-case letters, digits and '-', not starting with '-' or 'x-'",
   });
 }
 
@@ -129,7 +129,7 @@ export function generateComposeFile(name: string, path: string, flags: FunctionF
 
 function parseRoute(text: string): object {
   if (/^[./]|:\/\//.test(text))
-    throw new DavitError("invalid_input", `'${text}' of --host is not a host name, such as hello.example.org`, {
+    throw new DavitError("invalid_input", `--host '${text}' is not a host name, such as hello.example.org`, {
       hint: "to choose the coordinator, set DAVIT_HOST or write davit --host ADDRESS function deploy …",
     });
   const [host, ...path] = text.split("/");

@@ -23,7 +23,7 @@ const push = buildCommand<PushOptions & { readonly json: boolean }, [string], Cl
   docs: {
     brief: "send a local image or an archive to the cluster",
     fullDescription:
-      "Sends an image of this machine's Docker, or an archive of docker save, to the cluster. Only missing layers are sent, and an interrupted push continues. From the next deployment on, Compose files that use this name get this image.",
+      "Sends an image of this machine's Docker, or an archive written by docker save, to the cluster. Only missing layers are sent, and an interrupted push resumes where it stopped. From the next deployment on, Compose files that use this name get this image.",
   },
   parameters: {
     positional: oneRef("IMAGE", "name of a local image, FILE.tar, or - for standard input"),
@@ -99,7 +99,7 @@ const outdated = buildCommand<{ readonly stack?: string; readonly json: boolean 
   docs: {
     brief: "list the services whose tag has a newer image in its registry",
     fullDescription:
-      "Lists the services whose tag has a newer image in its registry. Nodes ask with HEAD requests, which do not count against Docker Hub's pull limit. Exits with 5 if the registry of an image that was resolved before does not answer.",
+      "Lists the services whose tag has a newer image in its registry. Nodes ask with HEAD requests, which do not count against Docker Hub's pull limit. Exits with code 5 if a service has a recorded digest but its registry does not answer.",
   },
   parameters: { flags: { stack: { ...STACK_FLAG, brief: "only the services of this stack" }, json: JSON_FLAG } },
   async func({ json, ...filter }) {

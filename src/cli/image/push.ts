@@ -154,7 +154,7 @@ async function readImageArchive(context: CliContext, sourceName: string, input: 
     const defaultHint =
       cause.code === "storage_failed"
         ? "set TMPDIR to a folder with room for the uncompressed image"
-        : "write the archive with docker save -o FILE.tar NAME; docker export and PowerShell's > write something else";
+        : "write the archive with docker save -o FILE.tar NAME; docker export and PowerShell's '>' redirection write other formats";
     throw new DavitError(cause.code, `cannot read ${sourceName}: ${cause.message}`, {
       hint: cause.hint ?? defaultHint,
       cause,
@@ -169,7 +169,7 @@ async function* streamFile(path: string): AsyncGenerator<Uint8Array> {
   } catch (cause) {
     const reason = (cause as NodeJS.ErrnoException).code === "ENOENT" ? "there is no such file" : reasonOf(cause);
     throw new DavitError("invalid_input", reason, {
-      hint: "name an archive of docker save, or a local image",
+      hint: "name an archive written by docker save, or a local image",
       cause,
     });
   }

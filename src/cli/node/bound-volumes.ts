@@ -39,11 +39,14 @@ export async function printSecondCopies(context: CliContext, { name }: NodeView)
   if (volumes.length === 0) return;
   printInfo(
     context,
-    `${name} has the second copy of ${volumes.map((volume) => volume.name).join(", ")}: davit makes a new one on another node, and davit status reports it if none can take it`,
+    `${name} has the second copy of ${volumes.map((volume) => volume.name).join(", ")}: davit makes a new one on another node, and davit status reports a problem if no node can take the copy`,
   );
 }
 
-/** Prints the volumes whose current data is only on a drained node, so that nobody takes its disk for unused. */
+/**
+ * Prints the volumes whose current data is only on a drained node, so that the user does not discard a host that still
+ * has data.
+ */
 export async function printRemainingData(context: CliContext, { name }: NodeView): Promise<void> {
   const client = await context.client();
   const names = (await client("GET /v1/volumes"))
@@ -52,7 +55,7 @@ export async function printRemainingData(context: CliContext, { name }: NodeView
   if (names.length === 0) return;
   printInfo(
     context,
-    `the data of ${names.join(", ")} is still on ${name}. Before you give up the host, move it: davit volume move ${names[0]} NODE`,
+    `the data of ${names.join(", ")} is still on ${name}. Before you retire the host, move the data: davit volume move ${names[0]} NODE`,
   );
 }
 

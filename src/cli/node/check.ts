@@ -16,7 +16,7 @@ export const nodeCheck = buildCommand<Flags, string[], CliContext>({
   docs: {
     brief: "test the network between nodes",
     fullDescription:
-      "Tests the encrypted network between nodes in both directions: round-trip time, packet loss, whether full-size packets arrive and, with --throughput, the speed of one connection. With one node it tests the connections to all others. It explains each problem and how to repair it.",
+      "Tests the encrypted network between nodes in both directions: round-trip time, packet loss, whether full-size packets arrive and, with --throughput, the speed of one connection. If you name one node, it tests that node's connections to all others. It explains each problem and how to repair it.",
   },
   parameters: {
     positional: { kind: "array", parameter: { placeholder: "node", brief: "nodes to check", parse: String } },

@@ -61,7 +61,7 @@ export function renderRemovedNode({ name, address, state, message }: RemovedNode
   if (state === "cleaning")
     return `${name} (${address}) is removed; its host is cleaned up when it is reachable: until then old containers may run there${reason}`;
   if (state === "given_up")
-    return `${name} (${address}) is removed, but its host was not cleaned, and davit no longer tries${reason}. Join it again, or run davit node rm ${name} to hide this`;
+    return `${name} (${address}) is removed, but its host was not cleaned, and davit no longer tries${reason}. Add the host again, or run davit node rm ${name} to hide this notice`;
   return "";
 }
 
@@ -238,7 +238,7 @@ const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
         kind: "parsed",
         parse: String,
         optional: true,
-        brief: "address that other nodes use to reach this node, for example behind NAT; none resets it",
+        brief: "address that other nodes use to reach this node, for example behind NAT; 'none' resets it",
         placeholder: "HOST[:PORT]",
       },
       generic: {
@@ -246,7 +246,7 @@ const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
         parse: String,
         variadic: true,
         optional: true,
-        brief: "a generic resource that services can reserve: a number (gpu=2) or IDs (gpu=ID,ID); gpu- removes it",
+        brief: "a generic resource that services can reserve: a number (gpu=2) or IDs (gpu=ID,ID); 'gpu-' removes it",
         placeholder: "KIND=N|KIND=ID,ID|KIND-",
       },
     },
@@ -304,7 +304,10 @@ async function parseAddress(text: string): Promise<{ host: string; port: number 
   const { parseTarget } = await import("../../ssh/config/resolve.ts");
   const { host, port, user } = parseTarget(text);
   if (user !== undefined)
-    throw new DavitError("invalid_input", `'${text}': the user is always davit after the join; give the address alone`);
+    throw new DavitError(
+      "invalid_input",
+      `'${text}': the SSH user is always 'davit' after the join; give the address alone`,
+    );
   return { host, port: port ?? 22 };
 }
 

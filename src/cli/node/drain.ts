@@ -26,7 +26,7 @@ export const nodeDrain = buildCommand<Flags, [string], CliContext>({
   docs: {
     brief: "move a node's tasks to other nodes, and wait until it is empty",
     fullDescription:
-      "Each replacement starts before the old task stops. update_config.parallelism limits how many tasks of a service move at once. Tasks that no other node can run are stopped at once. With --deadline they keep running until the deadline, when all remaining tasks are stopped. Services with local data on the node stop until davit node activate: davit lists them first. With --move-volumes their data is first moved to other nodes, one volume at a time.",
+      "Each replacement starts before the old task stops. update_config.parallelism limits how many tasks of a service move at once. Tasks that no other node can run are stopped at once. With --deadline they keep running until the deadline, when all remaining tasks are stopped. Services with local data on the node stop until you run davit node activate; davit lists them first. With --move-volumes their data is first moved to other nodes, one volume at a time.",
   },
   parameters: {
     positional: oneRef("NODE", "name, ID or start of the ID", nodeNames),
@@ -180,14 +180,14 @@ async function isBlockedByEngine(
 
 function renderUnstoppedTasks(name: string, remainingTasks: readonly TaskView[]): string {
   const names = remainingTasks.map((task) => task.name).join(", ");
-  return `${name} is drained, but Docker does not answer there. These tasks may run until it does: ${names}`;
+  return `${name} is drained, but Docker does not answer there. These tasks may keep running until Docker answers again: ${names}`;
 }
 
 /** Prints the drained tasks that no other node can run, with the reason. */
 function reportUnschedulableTasks(context: CliContext, tasks: readonly TaskView[]): void {
   for (const task of tasks)
     if (task.node === undefined && task.reason !== "")
-      printInfo(context, `${task.name} has no other node: ${task.reason}`);
+      printInfo(context, `no other node can run ${task.name}: ${task.reason}`);
 }
 
 function renderRemainingTasks(name: string, remainingTasks: readonly TaskView[]): string {

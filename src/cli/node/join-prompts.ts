@@ -49,7 +49,7 @@ export class JoinPrompts {
   }
 
   async #confirmTakeOver(request: JoinRequest, error: DavitError): Promise<JoinRequest | undefined> {
-    const question = `${error.message}\nDoes that cluster no longer exist? Its containers on the host are removed, its volumes stay.`;
+    const question = `${error.message}\nIs that cluster gone for good? If you answer yes, its containers on the host are removed, and its volumes stay.`;
     return (await askYesNo(this.#context, question)) ? { ...request, takeOver: true } : undefined;
   }
 
@@ -74,7 +74,9 @@ export class JoinPrompts {
   async #unlockWithPrompt({ path, text }: LockedKey): Promise<string | undefined> {
     const { unlockKey } = await import("../../ssh/config/unlock.ts");
     for (let attempt = 0; attempt < MAX_PASSPHRASE_ATTEMPTS; attempt++) {
-      const passphrase = await this.#context.ask(`passphrase of ${path} (empty: go on without it): `, { hidden: true });
+      const passphrase = await this.#context.ask(`passphrase of ${path} (leave empty to skip this key): `, {
+        hidden: true,
+      });
       if (passphrase === undefined || passphrase === "") return undefined;
       try {
         return unlockKey(path, text, passphrase);

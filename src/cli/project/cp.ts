@@ -21,7 +21,7 @@ export const cp = buildCommand<ProjectFlags & { readonly index?: number }, [stri
   docs: {
     brief: "copy files from or to a service's containers: davit cp web:/app/log.txt .",
     fullDescription:
-      "Copies a file or directory from the first running task of a service, or into all its running tasks. DIR/. copies the contents of a directory. The local path - is a tar archive on standard input or output. Files outside volumes are lost when a task is replaced.",
+      "Copies a file or directory from the first running task of a service, or into all its running tasks. 'DIR/.' copies the contents of a directory. The local path '-' means a tar archive on standard input or output. Files outside volumes are lost when a task is replaced.",
   },
   parameters: {
     aliases: PROJECT_ALIASES,

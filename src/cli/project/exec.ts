@@ -1,4 +1,4 @@
-// Defines `davit exec` and `davit run`. As in Docker Compose, both pass on standard input, and allocate a terminal if
+// Defines `davit exec` and `davit run`. As in Docker Compose, both forward standard input, and allocate a terminal if
 // they run in one.
 
 import { buildCommand } from "@stricli/core";
@@ -77,7 +77,7 @@ export const run = buildCommand<RunFlags, string[], CliContext>({
   docs: {
     brief: "run a command in a new container of a service, such as a migration or a console",
     fullDescription:
-      "Runs one container with the image, environment, secrets, volumes and networks of the service as the Compose file has it now. The deployed service is not changed. A full name such as shop_web runs the service as it is deployed. The container gets no connections. It is removed when the command ends or davit is interrupted. Everything after the service belongs to the command. The exit code is the command's.",
+      "Runs one container with the image, environment, secrets, volumes and networks of the service as the Compose file has it now. The deployed service is not changed. A full name such as shop_web runs the service as it is deployed. The container receives no incoming connections. It is removed when the command ends or davit is interrupted. Everything after the service belongs to the command. The exit code is the command's.",
   },
   parameters: {
     aliases: ALIASES,

@@ -104,7 +104,10 @@ export const restart = buildCommand<Flags, string[], CliContext>({
       printResult(this, `restarting ${name}`);
     }
     for (const name of await findChangedConfigs(this, flags, restarted))
-      printInfo(this, `warning: ${name} keeps the old content of files that you have changed; davit deploy sends them`);
+      printInfo(
+        this,
+        `warning: ${name} keeps the old content of files that you have changed; davit deploy sends the new content`,
+      );
     await waitUnlessDetached(this, restarted.map(expectVersion), { ...flags, waitMonitor: false });
   },
 });

@@ -18,7 +18,7 @@ export const portForward = buildCommand<Flags, string[], CliContext>({
   docs: {
     brief: "reach a service's port from this machine, even if it is not published: davit port-forward db 5432",
     fullDescription:
-      "Listens on this machine until Ctrl-C, and passes each TCP connection on to a running task of the service. 15432:5432 listens on another port, and :5432 on any free one.",
+      "Listens on this machine until Ctrl-C, and passes each TCP connection on to a running task of the service. '15432:5432' listens on another local port, and ':5432' on any free one.",
   },
   parameters: {
     aliases: PROJECT_ALIASES,

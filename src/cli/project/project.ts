@@ -36,7 +36,7 @@ export const projectServiceNames = createCompleter(async (client, context) => {
 export const OPTIONAL_SERVICES = {
   ...manyRefs(
     "SERVICE",
-    "names as in the Compose file, or full names (default: all of the stack)",
+    "names as in the Compose file, or full names (default: all services of the stack)",
     projectServiceNames,
   ),
   minimum: 0,

@@ -18,7 +18,10 @@ export type RunSourceFlags = ProjectFlags & {
   readonly profile?: readonly string[];
 };
 
-/** `name` is the full name of the service. `template` is absent for the deployed service. */
+/**
+ * `name` is the full name of the service. `template` is the ID under which the coordinator holds the definition from
+ * the Compose file. It is absent for the deployed service.
+ */
 type RunSource = { readonly name: string; readonly template?: string };
 
 export async function findRunSource(context: CliContext, flags: RunSourceFlags, name: string): Promise<RunSource> {

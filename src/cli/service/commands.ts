@@ -214,7 +214,7 @@ const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
     const serviceBeforeUpdate = await client("GET /v1/services/{ref}", { ref });
     const service = await client("POST /v1/services/{ref}/update", { ref, body: patch });
     if (service.index === serviceBeforeUpdate.index)
-      printResult(this, `nothing to change: ${service.name} is already like this (version ${service.version})`);
+      printResult(this, `nothing to change: ${service.name} already has these settings (version ${service.version})`);
     else if (flags.force && Object.keys(patch).length === 1)
       printResult(this, `replacing the tasks of ${service.name}`);
     else printResult(this, `${service.name} is updating to version ${service.version}`);
@@ -251,7 +251,7 @@ const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
     if (isJobMode(service.mode) && service.stack !== undefined)
       printInfo(
         this,
-        `warning: services that wait for this job keep their new version, and start when it succeeds; davit stack rollback ${service.stack} returns them too`,
+        `warning: services that wait for this job keep their new version, and start when it succeeds; davit stack rollback ${service.stack} rolls them back too`,
       );
     await waitUnlessDetached(this, [expectVersion(service)], flags);
   },
@@ -359,7 +359,7 @@ const serviceMaintenance = buildCommand<Record<never, never>, ["on" | "off", str
 
 function parseOnOff(text: string): "on" | "off" {
   if (text === "on" || text === "off") return text;
-  throw new DavitError("invalid_input", `'${text}' is neither on nor off`);
+  throw new DavitError("invalid_input", `'${text}' is neither 'on' nor 'off'`);
 }
 
 type RmFlags = Omit<WaitFlags, "waitMonitor">;

@@ -237,7 +237,7 @@ async function build(context: CliContext, spec: BuildSpec, nodePlatforms: readon
   if (platform === undefined && nodePlatforms.length > 1)
     printInfo(
       context,
-      `warning: ${service}: the nodes are ${nodePlatforms.join(" and ")}, but the image is built for one platform; choose it with the service's platform key`,
+      `warning: ${service}: the nodes are ${nodePlatforms.join(" and ")}, but the image is built for one platform; choose it with the service's 'platform' key`,
     );
   printInfo(context, `${service}: building ${image}`);
   const argv = renderBuildArguments({ ...spec, image, ...(platform === undefined ? {} : { platform }) });

@@ -316,7 +316,7 @@ const stackRm = buildCommand<StackRmFlags, string[], CliContext>({
   docs: {
     brief: "remove stacks; their volumes stay, unless you use --volumes",
     fullDescription:
-      "Removes stacks with their services and networks. Their volumes stay, unless you use --volumes. If a context chose the cluster, it asks first on a terminal.",
+      "Removes stacks with their services and networks. Their volumes stay, unless you use --volumes. If the cluster was chosen through a context (see davit context), davit asks for confirmation on a terminal.",
   },
   parameters: {
     aliases: { y: "yes" },
@@ -392,7 +392,7 @@ const stackRollback = buildCommand<RollbackFlags, [string?], CliContext>({
   },
   async func(flags, stack) {
     if (stack !== undefined && stack !== (flags.projectName ?? stack))
-      throw new DavitError("invalid_input", `two stacks are named: ${stack} and ${flags.projectName}`);
+      throw new DavitError("invalid_input", `two different stacks were given: ${stack} and ${flags.projectName}`);
     const name = stack ?? (await requireProject(this, flags));
     const client = await this.client();
     printCluster(this);
@@ -424,7 +424,10 @@ const stackConfig = buildCommand<ConfigFlags, [], CliContext>({
       quiet: { kind: "boolean", brief: "only check the files", default: false },
       services: { kind: "boolean", brief: "print only the names of the services", default: false },
       explain: { kind: "boolean", brief: "show where each value comes from", default: false },
-      json: { ...JSON_FLAG, brief: "print the specification that davit would deploy, problems and warnings as JSON" },
+      json: {
+        ...JSON_FLAG,
+        brief: "print JSON with the problems, the warnings, and the specification that davit would deploy",
+      },
     },
   },
   async func(flags) {

@@ -30,7 +30,7 @@ export function checkDeployArguments(flags: ComposeUpFlags, names: readonly stri
     throw new DavitError("invalid_input", `unexpected argument '${file}'`, { hint: "use -f to name a Compose file" });
   if (flags.removeOrphans && names.length > 0)
     throw new DavitError("invalid_input", "--remove-orphans applies only to a whole stack", {
-      hint: "leave out the flag, or the names of services",
+      hint: "leave out either the flag or the service names",
     });
 }
 

@@ -21,7 +21,7 @@ function parseLifetime(text: string): string {
   if (text === "never") return text;
   const ms = durationMs(text);
   if (ms === undefined || ms < 1_000 || ms > MAX_LIFETIME_MS)
-    throw new DavitError("invalid_input", `'${text}' is not a time between 1s and 365d: write 12h, 3d or never`);
+    throw new DavitError("invalid_input", `'${text}' is not a time between 1s and 365d: write 12h, 3d or 'never'`);
   return String(Math.floor(ms / 1_000));
 }
 

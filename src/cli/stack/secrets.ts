@@ -73,7 +73,9 @@ function runProgram(
     child.stdout?.on("data", (chunk: Buffer) => void chunks.push(chunk));
     child.on("error", (error) => {
       const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
-      const reason = isMissing ? `there is no program '${program}' here` : `run ${program}: ${reasonOf(error)}`;
+      const reason = isMissing
+        ? `there is no program '${program}' on this machine`
+        : `run ${program}: ${reasonOf(error)}`;
       reject(secretReadError(source, reason, isMissing ? "install it, or correct its name" : "see the error above"));
     });
     child.on("close", (code, signal) => {

@@ -27,7 +27,7 @@ export async function confirmRemovals(
   if (deployedNames.length === 0 || deployedNames.some((name) => declarationOf(name) !== undefined)) return true;
   printInfo(
     context,
-    `warning: stack ${stack.name} has no service in common with this file. If it is another project, give this one its own name with --name`,
+    `warning: stack ${stack.name} has no service in common with this file. If that stack belongs to another project, choose another stack name with --name`,
   );
   if (flags.dryRun || flags.removeOrphans || !context.canPrompt) return true;
   if (await askYesNo(context, `Remove ${removedNames.join(", ")}?`)) return true;

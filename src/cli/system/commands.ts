@@ -110,7 +110,7 @@ export const events = buildCommand<EventFlags, [], CliContext>({
         kind: "parsed",
         parse: String,
         optional: true,
-        brief: "show only event types with this prefix, such as node.",
+        brief: "show only event types with this prefix, such as 'node.'",
         placeholder: "TYPE",
       },
       json: { kind: "boolean", brief: "print each event as JSON", default: false },
@@ -144,7 +144,10 @@ function renderEvent({ seq, at, type, message }: EventView): string {
 
 function parseSequence(text: string): number {
   if (!/^\d{1,15}$/.test(text))
-    throw new DavitError("invalid_input", `'${text}' is not an event number, as in the first column of davit events`);
+    throw new DavitError(
+      "invalid_input",
+      `'${text}' is not an event number; the first column of davit events shows these numbers`,
+    );
   return Number(text);
 }
 

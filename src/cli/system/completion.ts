@@ -40,5 +40,8 @@ export const completion = buildCommand<Record<never, never>, [Shell], CliContext
 
 function parseShell(text: string): Shell {
   if (text === "bash" || text === "zsh" || text === "fish") return text;
-  throw new DavitError("invalid_input", `there is no completion script for '${text}': write ${SHELLS.join(", ")}`);
+  throw new DavitError(
+    "invalid_input",
+    `there is no completion script for '${text}': choose one of ${SHELLS.join(", ")}`,
+  );
 }

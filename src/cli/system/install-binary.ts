@@ -75,5 +75,5 @@ export function removeInstalledBinaries(context: CliContext, unit: string): void
   if (path === undefined) return;
   const names = readdirSync(dirname(path)).filter((name) => /^davit(-linux-(x64|arm64))?(\.previous)?$/.test(name));
   for (const name of names) rmSync(join(dirname(path), name));
-  printResult(context, `removed ${path}: the package has /usr/bin/davit`);
+  printResult(context, `removed ${path}: the Debian package provides /usr/bin/davit`);
 }

@@ -25,8 +25,8 @@ import {
 
 /** The options of `davit up` that `davit install` accepts, keyed by the name of the parsed flag. */
 const UP_OPTIONS = {
-  dataDir: ["--data-dir", "DIR", "state, keys and socket (default: /var/lib/davit-coordinator)"],
-  listen: ["--listen", "HOST:PORT", "address of the HTTP API, or off (default: 127.0.0.1:7373)"],
+  dataDir: ["--data-dir", "DIR", "directory for the state, keys and socket (default: /var/lib/davit-coordinator)"],
+  listen: ["--listen", "HOST:PORT", "address of the HTTP API, or 'off' (default: 127.0.0.1:7373)"],
   addressPool: [
     "--address-pool",
     "CIDR",

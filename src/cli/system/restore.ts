@@ -43,7 +43,7 @@ export const restore = buildCommand<Flags, [string?], CliContext>({
   docs: {
     brief: "restore the coordinator's data from a backup, on this or another machine",
     fullDescription:
-      "Restores the state from a file that davit backup wrote, and makes the nodes accept it. Containers keep running, including those started after the backup: davit shows what will happen to them and asks once. If davit runs as a systemd service here (run the command with sudo), the service is restarted with this state. Otherwise start it with davit up. With --from, the state comes from the newest encrypted backup on a node. Without FILE and --from, the current data is kept and the nodes accept it, for example after the coordinator's machine was reverted to a snapshot.",
+      "Restores the state from a file that davit backup wrote, and makes the nodes accept it. Containers keep running, including those started after the backup: davit shows what will happen to them and asks once. If davit runs as a systemd service here (run the command with sudo), the service is restarted with this state. Otherwise start it with davit up. With --from, the state comes from the newest encrypted backup on a node. With neither FILE nor --from, davit keeps the current data and makes the nodes accept it, for example after the coordinator's machine was reverted to a snapshot.",
   },
   parameters: {
     positional: {
@@ -255,7 +255,7 @@ function restoreServiceOptions(
   if (Object.keys(skippedFlags).length > 0)
     printInfo(
       context,
-      `options of the old machine that do not fit here: ${flagsToArgs(skippedFlags).join(" ")}. Set others with davit install`,
+      `skipped these options of the old machine, because they are not valid on this one: ${flagsToArgs(skippedFlags).join(" ")}. Set others with davit install`,
     );
 }
 

@@ -66,7 +66,7 @@ export const upgrade = buildCommand<Flags, [], CliContext>({
       back: { kind: "boolean", brief: "return to the version before the last upgrade", default: false },
       dryRun: { kind: "boolean", brief: "check and show the plan, change nothing", default: false },
       yes: { kind: "boolean", brief: "do not ask for confirmation", default: false },
-      binary: { ...STRING_FLAG, brief: "new davit (default: this binary)", placeholder: "FILE" },
+      binary: { ...STRING_FLAG, brief: "the davit binary to install (default: this binary)", placeholder: "FILE" },
       user: {
         ...STRING_FLAG,
         brief: "SSH user for the nodes (default: the one given to davit node add)",
@@ -272,7 +272,7 @@ async function upgradeNodes(
   if (disconnectedNodes.length > 0)
     printInfo(
       context,
-      `not connected, so not changed: ${disconnectedNodes.join(", ")}. Run the same command again when they are back`,
+      `skipped these nodes, because they are not connected: ${disconnectedNodes.join(", ")}. Run the same command again when they are back`,
     );
   else if (!isDowngrade) printResult(context, "the coordinator and all nodes run this version");
 }

@@ -4,7 +4,7 @@ import { renderTable } from "../render/table.ts";
 import type { CoordinatorStep, NodeStep } from "./plan.ts";
 
 const COORDINATOR_STEP_LABELS: Readonly<Record<CoordinatorStep | "package", string>> = {
-  package: "install the previous version of its package yourself, afterwards",
+  package: "manual step: install the previous version of its package after this command ends",
   none: "nothing to do: it already has this version",
   restart: "restart: the version is already installed",
   replace: "replace and restart",

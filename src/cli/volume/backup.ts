@@ -41,7 +41,7 @@ const SOURCE_FLAGS = {
     parse: parseSecretVariable,
     optional: true,
     variadic: true,
-    brief: "variable for restic, with the name of its secret",
+    brief: "environment variable for restic (the backup tool), and the secret that holds its value",
     placeholder: "VARIABLE=SECRET",
   },
 } as const;
@@ -120,7 +120,7 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
       force: {
         kind: "boolean",
         brief:
-          "back up even an empty volume, or a new volume whose repository has older backups; the keep setting may then delete those",
+          "back up even an empty volume, or a new volume whose repository has older backups; the 'keep' setting may then delete the older backups",
         default: false,
       },
       ...BACKUP_WAIT_FLAGS,
@@ -151,7 +151,7 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
   docs: {
     brief: "replace the data of a volume with a backup",
     fullDescription:
-      "The backup is copied beside the volume while its services run. Then they stop, and start again with the restored data. If the node of a volume is lost, --node starts its services on another node, from the backup. With --from it also works before the stack is deployed: davit volume restore shop_data --from n2:/srv/backups --node n1.",
+      "davit first copies the backup next to the volume, while the volume's services keep running. Then the services restart with the restored data. If the volume's node is lost, --node restores the backup on another node and starts the services there. With --from, the command also works before the stack is deployed: davit volume restore shop_data --from n2:/srv/backups --node n1.",
   },
   parameters: {
     positional: VOLUME_ARGUMENT,
@@ -225,7 +225,7 @@ export const volumeSnapshots = buildCommand<
       if (volume === undefined)
         throw new DavitError(
           "invalid_input",
-          "cannot list the backups: each volume has its own folder in a repository",
+          "cannot list the backups without a volume name: each volume has its own folder in a repository",
           {
             hint: "name the volume: davit volume snapshots VOLUME --from PLACE",
           },

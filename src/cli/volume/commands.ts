@@ -26,7 +26,7 @@ import { DEFAULT_TIMEOUT_MS, WAIT_FLAGS } from "../wait.ts";
 
 /** davit volume ls */
 const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
-  docs: { brief: "list the volumes, with the nodes that have their data, and its size" },
+  docs: { brief: "list the volumes, with the location and size of their data" },
   parameters: { flags: { json: JSON_FLAG } },
   async func({ json }) {
     const client = await this.client();
@@ -43,7 +43,7 @@ const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     for (const line of volumes.flatMap(renderWarnings)) printInfo(this, line);
     for (const { name, copy } of volumes)
       if (copy?.message !== undefined)
-        printInfo(this, `the copy of ${name} on ${copy.node} is not renewed: ${copy.message}`);
+        printInfo(this, `the copy of ${name} on ${copy.node} is not being updated: ${copy.message}`);
     for (const { name, transfer } of volumes)
       if (transfer?.message !== undefined) {
         const action = transfer.from === undefined ? `import ${name} on` : `move ${name} to`;
@@ -111,7 +111,7 @@ function renderLastUse(lastUsed: VolumeView["lastUsed"], node: string, nowMs: nu
 function renderWarnings({ name, hold, isMissing, nodes, noCopyReason, copy }: VolumeView): readonly string[] {
   const copyState = copy === undefined ? "has no second copy" : `cannot use its second copy on ${copy.node}`;
   return [
-    ...(hold === undefined ? [] : [`no new task gets ${name}: ${hold.reason}\n  ${hold.hint}`]),
+    ...(hold === undefined ? [] : [`davit starts no new tasks with volume ${name}: ${hold.reason}\n  ${hold.hint}`]),
     ...(isMissing === true ? [`${name} is gone from ${nodes.join()}: davit status shows how to get it back`] : []),
     ...(noCopyReason === undefined ? [] : [`${name} ${copyState}: ${noCopyReason}`]),
   ];
@@ -406,7 +406,7 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
         this,
         `the copy of ${name} on ${replica.node} is ${age} old: what was written later is ${isMissing === true ? "lost" : `only on ${source}`}`,
       );
-      if (!yes && !this.canPrompt) printInfo(this, "there is no terminal to ask on, so davit promotes the copy");
+      if (!yes && !this.canPrompt) printInfo(this, "there is no terminal, so davit promotes the copy without asking");
       else if (!yes && !(await askYesNo(this, "Use the copy?"))) return printInfo(this, "nothing was changed");
     }
     const withCopy = (await client("GET /v1/volumes")).filter((other) => other.copy !== undefined && other.id !== id);

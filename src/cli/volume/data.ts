@@ -20,7 +20,8 @@ const TARGET_NODE_FLAG = {
 export const DELETE_PREVIOUS_FLAG = {
   kind: "boolean",
   default: false,
-  brief: "if the node has no space for both, delete the previous data for good; scale its services to 0 first",
+  brief:
+    "if the node has no space for both the new and the previous data, delete the previous data permanently; scale the volume's services to 0 first",
 } as const;
 
 type NodeFlags = { readonly node?: string };
@@ -266,6 +267,8 @@ export async function printOutcome(context: CliContext, id: string): Promise<voi
   for await (const event of client.events({ past: true, type: "volume." }))
     if (event.subject.id === id && event.type !== "volume.export_failed") lastEvent = event;
   if (lastEvent?.type === "volume.transfer_ended")
-    throw new DavitError("conflict", lastEvent.message, { hint: "its services continue with the previous data" });
+    throw new DavitError("conflict", lastEvent.message, {
+      hint: "the volume's services continue with the previous data",
+    });
   printResult(context, lastEvent?.message ?? "done");
 }

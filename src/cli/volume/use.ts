@@ -11,7 +11,7 @@ export const volumeUse = buildCommand<{ readonly node?: string }, [string], CliC
   docs: {
     brief: "bring back an old copy of a volume, or data that was replaced",
     fullDescription:
-      "With --node, the services of the volume restart on that node, with the copy that it has. Their other volumes change to that node too. To undo an import or a restore, name the replaced data, such as shop_data.replaced-1a2b3c4d. Nothing is deleted: the data that was in use stays until davit volume prune.",
+      "With --node, the services of the volume restart on that node, with the copy that is stored there. The other volumes of these services switch to that node too. To undo an import or a restore, name the replaced data, such as shop_data.replaced-1a2b3c4d. Nothing is deleted: the data that was in use stays until davit volume prune.",
   },
   parameters: {
     positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),

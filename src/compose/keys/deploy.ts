@@ -20,7 +20,7 @@ export const DEPLOY_KEYS: KeyTable = {
   [`${DEPLOY}.placement`]: davit,
   [`${DEPLOY}.placement.constraints`]: keyRow(
     "davit",
-    "== != in notin exists !exists < <= > >= on node.id, node.hostname, node.role, node.ip, node.platform.os, node.platform.arch, node.labels.…, engine.labels.…; * and ? in values",
+    "the operators == != in notin exists !exists < <= > >= apply to node.id, node.hostname, node.role, node.ip, node.platform.os, node.platform.arch, node.labels.…, engine.labels.…; values may contain the wildcards * and ?",
     { merge: "texts" },
   ),
   [`${DEPLOY}.placement.preferences`]: keyRow("davit", "", { merge: "unique" }),

@@ -39,7 +39,10 @@ const engine = keyRow("engine");
 const davit = keyRow("davit");
 const mergedByName = keyRow("davit", "", { merge: "named" });
 const windowsOnlyNote = "it is only for Windows containers";
-const unsupportedBuildOption = keyRow("refused", "build and push the image with docker buildx, and leave build out");
+const unsupportedBuildOption = keyRow(
+  "refused",
+  "build and push the image with docker buildx, and remove the 'build' key",
+);
 const singleInterfaceNote = "a task has only one network interface";
 const staticAddress = keyRow(
   "ignored",
@@ -81,9 +84,13 @@ const DIRECT_KEYS = {
   cpus: keyRow("engine", "a limit; deploy.resources.limits.cpus takes precedence"),
   cpuset: keyRow("engine", "", { runtime: ["cpuset", readCpuset] }),
   credential_spec: keyRow("refused", windowsOnlyNote),
-  depends_on: keyRow("davit", "the order at the first start and at each change of the stack; see docs/scheduling.md", {
-    merge: "named",
-  }),
+  depends_on: keyRow(
+    "davit",
+    "sets the start order, at the first start and at each change of the stack; see docs/scheduling.md",
+    {
+      merge: "named",
+    },
+  ),
   deploy: keyRow("davit", "scheduling, replicas, updates, resources"),
   develop: keyRow("ignored", "it is only for docker compose watch"),
   device_cgroup_rules: keyRow("engine", "", { merge: "texts", runtime: ["deviceCgroupRules", readDeviceCgroupRules] }),
@@ -116,7 +123,7 @@ const DIRECT_KEYS = {
   group_add: keyRow("engine", "", { merge: "texts", container: ["groups", sortedWithDuplicates] }),
   healthcheck: keyRow(
     "davit",
-    "run by the node's agent; without test, davit uses the image's HEALTHCHECK with the times given here",
+    "run by the node's agent; without 'test', davit uses the image's HEALTHCHECK with the times given here",
   ),
   hostname: keyRow("engine", "also a DNS name for other services, unless it contains a dot", {
     container: ["hostname", readHostname],
@@ -146,7 +153,7 @@ const DIRECT_KEYS = {
   models: keyRow("refused", "run the model as a separate service"),
   network_mode: keyRow(
     "davit",
-    "host, none, bridge (default), or the name of a network; service: and container: are refused",
+    "host, none, bridge (default), or the name of a network; 'service:NAME' and 'container:NAME' are refused",
   ),
   networks: keyRow("davit", "services without a common network cannot reach each other", { merge: "named" }),
   oom_kill_disable: keyRow("engine", "no effect on hosts with cgroup v2", {
@@ -276,6 +283,6 @@ export const SERVICE_KEYS: KeyTable = {
   [`${SERVICE}.volumes.bind.selinux`]: keyRow("ignored", "label the directory on the nodes"),
   [`${SERVICE}.volumes.volume.nocopy`]: engine,
   [`${SERVICE}.volumes.volume.subpath`]: keyRow("engine", "Docker 26 or newer on the nodes"),
-  [`${SERVICE}.volumes.volume.labels`]: keyRow("ignored", "set the labels under volumes: at the top level"),
+  [`${SERVICE}.volumes.volume.labels`]: keyRow("ignored", "set the labels in the top-level 'volumes' section"),
   ...rowsUnder(`${SERVICE}.volumes.tmpfs`, engine, "size mode"),
 };

@@ -6,21 +6,21 @@ import { type KeyTable, rowsUnder, keyRow } from "./row.ts";
 
 const davit = keyRow("davit");
 const mergedByName = keyRow("davit", "", { merge: "named" });
-const legacyExternal = keyRow("davit", "the older form of external with name");
+const legacyExternal = keyRow("davit", "the older way to write 'external' together with 'name'");
 
 /**
  * One row per key: the support level, a note for users, and the rule for merging several files. The level "davit" means
  * that davit implements the key; "ignored" gives a warning; "refused" and "not yet" reject the file.
  */
 export const TOP_LEVEL_KEYS: KeyTable = {
-  version: keyRow("davit", "files of any version are read by the current specification"),
+  version: keyRow("davit", "davit follows the current Compose specification, whatever the version"),
   name: keyRow("davit", "the stack's name, unless --name is given"),
   services: davit,
   networks: keyRow("davit", "services without a common network cannot reach each other"),
   volumes: davit,
   configs: davit,
   secrets: keyRow("davit", "a secret is read only if a service uses it; see docs/secrets.md"),
-  include: keyRow("davit", "with its own project directory and env files; remote files are refused"),
+  include: keyRow("davit", "an included file has its own project directory and env files; remote files are refused"),
   models: keyRow("refused", "run the model as a separate service"),
   ...rowsUnder("include", davit, "path project_directory env_file"),
   "networks.*.driver": keyRow("davit", "overlay and bridge both mean davit's network; other drivers are refused"),

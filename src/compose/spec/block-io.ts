@@ -65,5 +65,5 @@ function readDevicePath(
 ): string | undefined {
   const device = reader.text(get(entry, "path"), `${keyPath}.path`);
   if (device?.startsWith("/") === true) return device;
-  return reader.problem(item.at, keyPath, "needs path, the device's absolute path on the node");
+  return reader.problem(item.at, keyPath, "needs 'path', the device's absolute path on the node");
 }

@@ -96,7 +96,11 @@ function readSecret(context: BuildContext, item: ComposeNode, path: string): Bui
   if (file !== undefined) return { id, file: absolutePath(file, directory, environment["HOME"]) };
   const variable = reader.text(get(declared, "environment"), `secrets.${source}.environment`);
   if (variable !== undefined) return { id, variable, value: environment[variable] };
-  return reader.problem(item.at, path, `a build can use secret '${source}' only if it has file or environment`);
+  return reader.problem(
+    item.at,
+    path,
+    `a build can use secret '${source}' only if the secret sets 'file' or 'environment'`,
+  );
 }
 
 function expandShortSyntax(node: ComposeNode): MapNode {

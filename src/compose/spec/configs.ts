@@ -114,7 +114,7 @@ export class Configs {
     if (map?.entries.has("external") === true) return undefined;
     const sourceKeys = ["file", "content", "environment"].filter((key) => nonNull(get(map, key)) !== undefined);
     if (sourceKeys.length !== 1)
-      return reader.problem(keyAt, path, "needs exactly one of file, content and environment");
+      return reader.problem(keyAt, path, "needs exactly one of 'file', 'content' and 'environment'");
     const [key = ""] = sourceKeys;
     const text = reader.text(get(map, key), `${path}.${key}`);
     const at = get(map, key)?.at ?? keyAt;
@@ -129,7 +129,7 @@ export class Configs {
     const { reader } = this.#input;
     const map = item.kind === "map" ? reader.section(item, path, "services.*.configs") : undefined;
     const source = reader.text(map === undefined ? item : get(map, "source"), path);
-    if (source === undefined) return reader.problem(item.at, path, "needs source, the name of a config");
+    if (source === undefined) return reader.problem(item.at, path, "needs 'source', the name of a config");
     if (!this.#contentsByKey.has(source))
       return reader.problem(
         item.at,

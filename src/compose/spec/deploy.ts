@@ -54,7 +54,7 @@ export function readMode(
     reader.problem(
       modeNode.at,
       `${path}.deploy.mode`,
-      `'${mode}' keeps tasks running, but x-davit.schedule, after and job make the service a job: remove mode, or set replicated-job or global-job`,
+      `'${mode}' keeps tasks running, but x-davit.schedule, x-davit.after and x-davit.job make the service a job: remove 'mode', or set it to 'replicated-job' or 'global-job'`,
     );
   if (mode === "replicated-job") return readJobMode(reader, jobKeys, replicas ?? scale, path);
   if (mode === "global" || mode === "global-job") {
@@ -63,7 +63,7 @@ export function readMode(
       reader.problem(
         replicasNode.at,
         `${path}.deploy.replicas`,
-        "a global service runs one task on each node: remove replicas",
+        "a global service runs one task on each node: remove the 'replicas' key",
       );
     return { kind: mode };
   }

@@ -35,7 +35,7 @@ function readGpus(reader: Reader, node: ComposeNode | undefined, path: string): 
   if (node === undefined || nonNull(node) === undefined) return [];
   if (node.kind === "scalar") {
     if (node.text === "all") return [{ count: ALL_DEVICES, capabilities: [["gpu"]], options: {} }];
-    reader.problem(node.at, path, `'${node.text}' is neither all nor a list of device requests`);
+    reader.problem(node.at, path, `'${node.text}' is neither 'all' nor a list of device requests`);
     return [];
   }
   return reader.list(node, path).flatMap((item, index) => {

@@ -67,7 +67,7 @@ export function readHostname(reader: Reader, node: ComposeNode, path: string): s
     reader.warning(
       node.at,
       path,
-      `'${text}' is not a host name: use letters, digits and -, or other services cannot use it`,
+      `'${text}' is not a host name: use only letters, digits and '-'; otherwise other services cannot use the name`,
     );
   return text;
 }

@@ -131,7 +131,7 @@ export function readUlimits(reader: Reader, node: ComposeNode, path: string): Ru
       const soft = reader.number(get(limit, "soft"), `${keyPath}.soft`, range);
       const hard = reader.number(get(limit, "hard"), `${keyPath}.hard`, range);
       if (soft !== undefined && hard !== undefined) return [{ name, soft, hard }];
-      reader.problem(limit.at, keyPath, "needs both soft and hard");
+      reader.problem(limit.at, keyPath, "needs both 'soft' and 'hard'");
       return [];
     }
     const value = reader.number(limit, keyPath, range);

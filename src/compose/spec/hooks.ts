@@ -18,7 +18,7 @@ export function readHooks(
   const hooks = reader.list(node, path).flatMap((item, index): readonly Hook[] => {
     const keyPath = `${path}[${index}]`;
     const map = reader.section(item, keyPath, `services.*.${key}`);
-    if (map === undefined) return reader.problem(item.at, keyPath, "must be a mapping with command:") ?? [];
+    if (map === undefined) return reader.problem(item.at, keyPath, "must be a mapping with a 'command' key") ?? [];
     const argv = readCommandLine(reader, get(map, "command"), `${keyPath}.command`);
     if (argv === undefined || argv.length === 0) return reader.problem(map.at, keyPath, "needs command") ?? [];
     const user = reader.text(get(map, "user"), `${keyPath}.user`);

@@ -68,7 +68,7 @@ export class LocalMounts {
     this.#writableFolders = new Set(writablePaths.map((source) => this.#normalizeFolder(source)));
   }
 
-  /** The volumes that replace local folders. */
+  /** The volumes that the services mount instead of writable local folders. */
   get volumes(): readonly VolumeSpec[] {
     return [...this.#volumes.values()];
   }

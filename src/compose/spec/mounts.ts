@@ -187,7 +187,7 @@ function readLongSyntax(context: MountContext, map: MapNode, path: string): Moun
   if (type === "image" || type === "cluster" || type === "npipe")
     return reader.problem(map.at, `${path}.type`, `'${type}' is not supported: use volume, bind or tmpfs`);
   if (target === undefined || !target.startsWith("/"))
-    return reader.problem(map.at, path, "needs target, an absolute path inside the container");
+    return reader.problem(map.at, path, "needs 'target', an absolute path inside the container");
   for (const otherType of ["bind", "volume", "tmpfs"])
     if (otherType !== type && map.entries.has(otherType))
       reader.warning(
@@ -201,11 +201,11 @@ function readLongSyntax(context: MountContext, map: MapNode, path: string): Moun
   const readOnly = reader.bool(get(map, "read_only"), `${path}.read_only`) ?? false;
   if (source === "")
     return type === "bind"
-      ? reader.problem(map.at, path, "lacks source, a path")
+      ? reader.problem(map.at, path, "needs 'source', the path to mount")
       : unnamedVolume(context, map, path, target, readOnly);
   if (type === "volume") {
     if (/^[./~]/.test(source))
-      return reader.problem(map.at, `${path}.source`, `'${source}' is a path: write type: bind`);
+      return reader.problem(map.at, `${path}.source`, `'${source}' is a path: write 'type: bind'`);
     const noCopy = reader.bool(get(options, "nocopy"), `${path}.volume.nocopy`);
     const subpath = reader.text(get(options, "subpath"), `${path}.volume.subpath`);
     return mountOf(context, map, path, {

@@ -30,7 +30,7 @@ export function warnAboutOneShots(
       reader.warning(
         map.at,
         `services.${key}`,
-        "has no restart policy: davit restarts the container whenever it exits, Docker Compose does not. Set restart: on-failure if it should run once, else restart: always",
+        "has no restart policy: davit restarts the container whenever it exits, Docker Compose does not. Set 'restart: on-failure' if it should run once, otherwise 'restart: always'",
       );
   }
 }

@@ -79,7 +79,7 @@ function readLongSyntax(reader: Reader, map: MapNode, path: string): ParsedPort 
   const mode = reader.oneOf(get(map, "mode"), `${path}.mode`, ["ingress", "host"]) ?? "ingress";
   if (target === undefined)
     return get(map, "target") === undefined
-      ? reader.problem(map.at, path, "needs target, the port inside the container")
+      ? reader.problem(map.at, path, "needs 'target', the port inside the container")
       : undefined;
   if (published === undefined)
     return reader.problem(map.at, `${path}.published`, `'${text}' is not a port range (1–65535)`);

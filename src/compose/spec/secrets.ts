@@ -158,7 +158,7 @@ export class Secrets {
       const extension = reader.map(node, `${path}.x-davit`);
       const argv = readCommandLine(reader, get(extension, "command"), `${path}.x-davit.command`);
       if (argv === undefined || argv.length === 0)
-        return reader.problem(at, `${path}.x-davit`, "needs command, whose output is the value");
+        return reader.problem(at, `${path}.x-davit`, "needs 'command', whose output is the secret's value");
       return { kind: "command", argv, directory };
     }
     const text = reader.text(node, `${path}.${source}`);

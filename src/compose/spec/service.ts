@@ -187,7 +187,7 @@ function readTemplate(context: ServiceContext, parts: ServiceParts, health: Heal
     reader.problem(
       map.at,
       `${path}.x-davit.health`,
-      "cannot be combined with network_mode: none: nothing can reach the container",
+      "cannot be combined with 'network_mode: none', because nothing can reach the container",
     );
   return {
     container,
@@ -289,7 +289,7 @@ function lastPerTarget<Kind extends Mount>(
 function readPullPolicy(reader: Reader, node: ComposeNode | undefined, path: string): PullPolicy {
   const text = reader.text(node, path);
   if (node !== undefined && text !== undefined && /^(daily|weekly|every_.+)$/.test(text)) {
-    reader.problem(node.at, path, `'${text}' is not supported yet: use always or missing`);
+    reader.problem(node.at, path, `'${text}' is not supported yet: use 'always' or 'missing'`);
     return "missing";
   }
   const policy = reader.oneOf(node, path, ["missing", "if_not_present", "always", "never", "build"]);
@@ -297,7 +297,7 @@ function readPullPolicy(reader: Reader, node: ComposeNode | undefined, path: str
     reader.problem(
       node.at,
       path,
-      "build is not supported, because nodes do not build images: use davit deploy --build, which builds them here and pushes them",
+      "'build' is not supported, because nodes do not build images: use davit deploy --build, which builds them on this machine and pushes them",
     );
   return policy === "always" || policy === "never" ? policy : "missing";
 }

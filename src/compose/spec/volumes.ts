@@ -22,7 +22,11 @@ export function readVolumes(context: BackupContext, root: MapNode, stack: string
     const { external, name } = readExternal(reader, map, path);
     for (const option of ["driver", "driver_opts", "labels"])
       if (external && nonNull(get(map, option)) !== undefined)
-        reader.problem(keyAt, `${path}.${option}`, "cannot be combined with external: the volume exists already");
+        reader.problem(
+          keyAt,
+          `${path}.${option}`,
+          "cannot be combined with 'external', because an external volume already exists",
+        );
     const driver = reader.text(get(map, "driver"), `${path}.driver`) ?? "local";
     const extension = reader.section(get(map, "x-davit"), `${path}.x-davit`, "volumes.*.x-davit");
     const isPerReplica = reader.bool(get(extension, "per_replica"), `${path}.x-davit.per_replica`) === true;

@@ -190,9 +190,9 @@ export class Assembler {
         `${this.#nameOf(circularPath)} includes itself, directly or through others`,
       );
     if (chain.length > MAX_INCLUDE_DEPTH)
-      return this.#report(item.at, keyPath, `files include each other more than ${MAX_INCLUDE_DEPTH} deep`);
+      return this.#report(item.at, keyPath, `includes are nested more than ${MAX_INCLUDE_DEPTH} levels deep`);
     const [first] = paths;
-    if (first === undefined) return this.#report(item.at, keyPath, "needs path, the file to include");
+    if (first === undefined) return this.#report(item.at, keyPath, "needs 'path', the file to include");
     const files = paths.flatMap((path) => this.#readSourceFile(path, item.at, keyPath) ?? []);
     const directory =
       explicitDirectory === undefined ? posix.dirname(first) : absolutePath(explicitDirectory, project.directory, home);
@@ -274,7 +274,7 @@ export class Assembler {
           this.#report(
             existing.keyAt,
             `${section}.${name}`,
-            `is also in ${entry.keyAt.file}, which is included at line ${item.at.line}: rename one, or merge the files with several -f`,
+            `is also in ${entry.keyAt.file}, which is included at line ${item.at.line}: rename one, or merge the files with several -f flags`,
           );
       }
       merged = withEntry(merged, section, { kind: "map", at: currentSection?.at ?? includedSection.at, entries });

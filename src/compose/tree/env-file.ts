@@ -95,7 +95,7 @@ class EnvReader implements EnvFile {
       const rest = this.#consumeLine().trim().slice(0, MAX_EXCERPT_CHARS);
       return this.#report(
         end,
-        `'${rest}' follows the closing quote of ${name}: put it inside the quotes, or a # before it`,
+        `'${rest}' follows the closing quote of ${name}: move it inside the quotes, or start it with # to make it a comment`,
       );
     }
     this.#consumeLine();

@@ -72,7 +72,7 @@ function baseOf(
   const report = (message: string): undefined =>
     scope.report({ at: node.at, path: `services.${name}.extends`, message }) as undefined;
   const target = targetOf(node);
-  if (target === undefined) return report("needs the name of a service, or service: and file:");
+  if (target === undefined) return report("needs the name of a service, or the keys 'service' and 'file'");
   if (target.file !== undefined && isRemote(target.file))
     return report(`'${target.file}' is remote: download it and name the file`);
   const baseScope =

@@ -38,8 +38,8 @@ export type Problem = {
   readonly path: string;
   readonly message: string;
   /**
-   * The path of a local folder. If set, the problem applies only while the stack has no volume that replaces this
-   * folder.
+   * The path of a local folder. davit turns a writable local folder into a volume. If this field is set, the problem
+   * applies only until that volume exists.
    */
   readonly folder?: string;
 };

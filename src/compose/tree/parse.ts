@@ -149,12 +149,12 @@ class TreeReader {
           : (pair.key.source ?? String(pair.key.value))
         : undefined;
       if (key === undefined) {
-        this.#report(keyAt, "a key must be a plain text");
+        this.#report(keyAt, "a key must be a plain string");
       } else if (key === "<<") {
         for (const [name, entry] of this.#readMerge(pair.value, depth))
           if (!mergedEntries.has(name)) mergedEntries.set(name, entry);
       } else if (explicitEntries.has(key)) {
-        this.#report(keyAt, `key '${key}' is there twice in the same mapping`);
+        this.#report(keyAt, `key '${key}' appears twice in the same mapping`);
       } else {
         explicitEntries.set(key, { keyAt, node: this.read(pair.value, depth + 1) });
       }

@@ -44,7 +44,7 @@ export const BACKUP_KEYS: KeyTable = {
   ),
   [`${PATTERN}.service`]: keyRow(
     "davit",
-    "the service whose container runs these commands; default: any service that mounts the volume",
+    "the service whose container runs the 'before' and 'after' commands; default: any service that mounts the volume",
   ),
   [`${PATTERN}.password`]: keyRow(
     "davit",
@@ -73,7 +73,7 @@ export function readBackup(
   const text = (key: string): string | undefined => reader.text(get(map, key), `${path}.${key}`);
   const repository = text("repository");
   if (repository === undefined)
-    return reader.problem(map.at, path, "lacks repository, such as n2:/srv/backups: NODE:/PATH");
+    return reader.problem(map.at, path, "needs 'repository', such as n2:/srv/backups (the form NODE:/PATH)");
   if (parseRepository(repository) === undefined)
     reader.problem(map.at, `${path}.repository`, `'${repository}' is not one of ${REPOSITORY_FORMS}`);
   const schedule = readOptionalSchedule(context, map, path, "schedule");

@@ -65,7 +65,7 @@ export function withFunctions(
       context.reader.problem(
         node.at,
         path,
-        `needs the name ${key}${SCHEDULED_SUFFIX} for its schedule: rename the service that has it`,
+        `needs the name ${key}${SCHEDULED_SUFFIX} for its scheduled job: rename the service that has this name`,
       );
     return [withVariable(specWithCode, RUNTIME_VARIABLES.hasSchedule, "1"), job];
   });

@@ -22,14 +22,17 @@ const PATTERN = "services.*.x-davit.ingress";
 export const INGRESS_KEYS: KeyTable = {
   [PATTERN]: keyRow("davit", "host names and paths that every node routes to the service; see docs/ingress.md"),
   [`${PATTERN}.host`]: keyRow("davit"),
-  [`${PATTERN}.port`]: keyRow("davit", "the port inside the container; default: the only TCP port in expose and ports"),
+  [`${PATTERN}.port`]: keyRow(
+    "davit",
+    "the port inside the container; default: the only TCP port in 'expose' and 'ports'",
+  ),
   [`${PATTERN}.path`]: keyRow("davit", "default: /; matches the path and everything below it"),
   [`${PATTERN}.tls`]: keyRow("davit", "auto (default), internal, off or {certificate: NAME}"),
   [`${PATTERN}.tls.certificate`]: keyRow("davit", "a name given to davit certificate add"),
   [`${PATTERN}.http`]: keyRow("davit", "redirect (default): redirect HTTP to HTTPS; serve: also serve plain HTTP"),
   [`${PATTERN}.protocol`]: keyRow(
     "davit",
-    "protocol of the containers: http (default); h2c, for gRPC; tcp, with their own TLS, routed by SNI",
+    "protocol of the containers: http (default); h2c, for gRPC; tcp, for containers that handle TLS themselves (routed by SNI)",
   ),
   [`${PATTERN}.sticky`]: keyRow("davit", "a cookie keeps each client on the same task"),
   [`${PATTERN}.strip_path`]: keyRow("davit", "removes the path from requests to the container"),
@@ -48,7 +51,7 @@ export const INGRESS_KEYS: KeyTable = {
   ),
   ...rowsUnder(`${PATTERN}.rate_limit`, keyRow("davit"), "requests per"),
   ...rowsUnder(PATTERN, keyRow("davit", "IPv4 addresses or networks"), "allow deny"),
-  [`${PATTERN}.maintenance_page`]: keyRow("davit", "HTML page for davit service maintenance on"),
+  [`${PATTERN}.maintenance_page`]: keyRow("davit", "HTML page that is shown after 'davit service maintenance on'"),
   [`${PATTERN}.error_pages`]: keyRow("davit", "HTML page for each status code"),
   [`${PATTERN}.error_pages.*`]: keyRow("davit"),
   ...rowsUnder(PATTERN, keyRow("davit"), "request_headers.* response_headers.*"),
@@ -95,7 +98,7 @@ function readRoute(
 ): IngressSpec | undefined {
   const host = reader.text(get(map, "host"), `${keyPath}.host`);
   const port = get(map, "port") === undefined ? declared[0] : reader.number(get(map, "port"), `${keyPath}.port`, PORT);
-  if (get(map, "host") === undefined) return reader.problem(map.at, keyPath, "needs host, such as shop.example.com");
+  if (get(map, "host") === undefined) return reader.problem(map.at, keyPath, "needs 'host', such as shop.example.com");
   if (get(map, "port") === undefined && declared.length !== 1)
     return reader.problem(
       map.at,
@@ -110,7 +113,7 @@ function readRoute(
     return reader.problem(
       get(map, "port")?.at ?? map.at,
       `${keyPath}.port`,
-      `${port} is not a port of the containers (${ports.join(", ")}): correct it, or add it to expose`,
+      `${port} is not a port of the containers (${ports.join(", ")}): correct it, or add it to 'expose'`,
     );
   const options = readOptions(reader, map, keyPath);
   const httpMode = reader.oneOf(get(map, "http"), `${keyPath}.http`, ["redirect", "serve"]);

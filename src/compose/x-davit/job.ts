@@ -18,7 +18,7 @@ export const JOB_KEYS: KeyTable = {
   ...rowsUnder(`${PATTERN}.schedule`, keyRow("davit"), "cron"),
   [`${PATTERN}.schedule.timezone`]: keyRow("davit", "default: UTC"),
   [`${PATTERN}.after`]: keyRow("davit", "runs each time after these jobs have succeeded; makes the service a job"),
-  [`${PATTERN}.job`]: keyRow("davit", "options of its runs; makes the service a job"),
+  [`${PATTERN}.job`]: keyRow("davit", "options for the job's runs; makes the service a job"),
   [`${PATTERN}.job.completions`]: keyRow(
     "davit",
     "how many tasks must succeed; deploy.replicas is how many run at once",
@@ -85,7 +85,7 @@ export function readJob(context: JobContext, keys: JobKeys, path: string): JobSp
     reader.problem(
       keys.after.at,
       `${keyPath}.after`,
-      "cannot be combined with schedule: a job runs on a schedule or after other jobs",
+      "cannot be combined with 'schedule': a job runs either on a schedule or after other jobs",
     );
   return {
     after: reader.texts(keys.after, `${keyPath}.after`).map(serviceName).toSorted(),

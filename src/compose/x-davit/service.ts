@@ -77,7 +77,7 @@ export const X_DAVIT_KEYS: KeyTable = {
   ),
   ...POLICY_KEYS,
   ...INGRESS_KEYS,
-  [`${PATTERN}.lease`]: keyRow("davit", "only for on_lease_lost: stop, which is not supported yet"),
+  [`${PATTERN}.lease`]: keyRow("davit", "only for 'on_lease_lost: stop', which is not supported yet"),
   [`${PATTERN}.replace_after`]: keyRow(
     "davit",
     "how long a node may be silent before its tasks are replaced on other nodes; default: 6s",
@@ -88,12 +88,12 @@ export const X_DAVIT_KEYS: KeyTable = {
   }),
   [`${PATTERN}.scale`]: keyRow(
     "davit",
-    "{min: 0, idle: 5m}: after 5m without connections davit keeps only min tasks; the next connection starts the others again",
+    "{min: 0, idle: 5m}: after 5m without connections davit keeps only 'min' tasks; the next connection starts the others again",
   ),
   ...rowsUnder(`${PATTERN}.scale`, keyRow("davit"), "min idle"),
   "x-davit.context": keyRow(
     "davit",
-    "the cluster of this file, by its name in `davit context ls`; any other is refused",
+    "the only cluster to which this file may be deployed, as named in `davit context ls`; any other is refused",
   ),
   "x-davit.ingress": keyRow("not yet"),
 };
@@ -242,7 +242,7 @@ export function readScale(
     return reader.problem(
       map.at,
       path,
-      `has a min of ${min}, but the service has only ${mode.replicas} replicas: set min lower, or remove scale`,
+      `has a min of ${min}, but the service has only ${mode.replicas} replicas: set 'min' lower, or remove 'scale'`,
     );
   if (ports.length === 0)
     return reader.problem(map.at, path, "needs the service's ports: list them in ports, expose or x-davit.ingress");
@@ -266,7 +266,7 @@ export function readOnLeaseLost(
     reader.problem(
       node.at,
       `${path}.on_lease_lost`,
-      "stop is not supported yet: it needs a watchdog on the node that works without the agent. With a local volume, no second copy starts on another node anyway. To give a lost node time to return, set replace_after",
+      "'stop' is not supported yet: it needs a watchdog on the node that works without the agent. A task with a local volume is not started a second time on another node anyway. To give a lost node time to return, set replace_after",
     );
     reader.duration(lease, `${path}.lease`);
   } else if (lease !== undefined) {

@@ -31,7 +31,7 @@ export const UPDATE_KEYS: KeyTable = {
   ),
   [`${PATTERN}.update.hold`]: keyRow(
     "davit",
-    "how long all new tasks must be healthy before the update continues, or until-promoted; default: until-promoted for canaries, 0s for blue-green",
+    "how long all new tasks must be healthy before the update continues, or 'until-promoted' to wait for a user; default: 'until-promoted' for canaries, 0s for blue-green",
   ),
   [`${PATTERN}.update.keep`]: keyRow(
     "davit",

@@ -61,7 +61,7 @@ async function open(client: AgentClient, node: Node, argv: readonly string[], ac
     return await client.frames(node, "hostStream", { query: { argv: JSON.stringify(argv) } });
   } catch (cause) {
     if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
-    throw new DavitError("not_supported", `${action}: its agent is too old to copy data`, {
+    throw new DavitError("not_supported", `${action}: the node's agent is too old to copy data`, {
       hint: "run davit upgrade, then try again",
       cause,
     });

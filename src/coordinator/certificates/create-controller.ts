@@ -55,7 +55,9 @@ function readCa(path: string): string {
   try {
     return readFileSync(path, "utf8");
   } catch (cause) {
-    throw new DavitError("invalid_input", `cannot read ${path}, the file of --acme-ca: ${reasonOf(cause)}`, { cause });
+    throw new DavitError("invalid_input", `cannot read ${path}, the file given with --acme-ca: ${reasonOf(cause)}`, {
+      cause,
+    });
   }
 }
 

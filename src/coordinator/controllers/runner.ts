@@ -24,7 +24,10 @@ export class ControllerRunner {
       try {
         await controller.flush();
       } catch (error) {
-        this.#log.warn("cannot save before the shutdown", { part: controller.name, reason: reasonOf(error) });
+        this.#log.warn("cannot save in-memory data before the shutdown", {
+          part: controller.name,
+          reason: reasonOf(error),
+        });
       }
     }
   }

@@ -150,7 +150,8 @@ export class AssignmentSender {
 
 function describeTooLarge({ key, section: { content }, bytes }: SizedSection): string {
   const size = describeSize(bytes);
-  if (content.kind !== "task") return `cannot send the ${key}: ${size} are more than a node accepts`;
+  if (content.kind !== "task")
+    return `cannot send the section '${key}': its size (${size}) is more than a node accepts`;
   const name = content.serviceName;
-  return `cannot send the tasks of ${name}: ${size} are more than a node accepts. Deploy a smaller specification, or run davit service rm ${name}`;
+  return `cannot send the tasks of ${name}: their size (${size}) is more than a node accepts. Deploy a smaller specification, or run davit service rm ${name}`;
 }

@@ -131,7 +131,7 @@ export class RoutesDocuments {
       this.#problems.delete(serviceId);
       return routes;
     }
-    const problem = `cannot send the ingress routes of ${routes.name}: ${describeSize(bytes)} are more than a node accepts. Deploy smaller routes, or run davit service rm ${routes.name}`;
+    const problem = `cannot send the ingress routes of ${routes.name}: their size (${describeSize(bytes)}) is more than a node accepts. Deploy smaller routes, or run davit service rm ${routes.name}`;
     if (this.#problems.get(serviceId) !== problem) this.#log?.error(problem);
     this.#problems.set(serviceId, problem);
     return undefined;

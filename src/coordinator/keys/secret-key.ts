@@ -48,7 +48,7 @@ export function loadSecretKey(dataDir: string, random: Random, hasCluster: boole
     const walFile = `${DATABASE_FILE}-wal`;
     throw missingFileError(
       `${DATABASE_FILE} and ${walFile}`,
-      `${databasePath} is empty, but ${keyPath} belongs to a cluster. Was it copied without ${walFile}?`,
+      `${databasePath} is empty, but ${keyPath} belongs to a cluster. Was the database copied without ${walFile}?`,
     );
   }
   if (hasCluster && !existsSync(newKeyPath))

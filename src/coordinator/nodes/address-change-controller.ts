@@ -1,6 +1,7 @@
 // Finds the new address of a lost node. WireGuard records the address that each peer last sent from, so the other nodes
 // have it. The controller asks them, checks that the node's SSH server answers there, and suggests the command that
-// updates the node. It does not change the address itself, because the new one may be temporary.
+// updates the node. It does not change the address itself, because the new one may be temporary. `hosts` gives access
+// to the nodes' machines, while `newHosts` holds the new IP addresses that were found.
 
 import { isIPv4 } from "node:net";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -30,7 +31,7 @@ export class AddressChangeController extends Controller {
   adviceFor({ id, name, address }: Node): string | undefined {
     const host = this.#newHosts.get(id);
     if (host === undefined || host === address.host) return undefined;
-    return `${name} now sends from ${host}: davit node update ${name} --address ${formatAddress({ ...address, host })}`;
+    return `${name} now sends its packets from ${host}. To use this address, run davit node update ${name} --address ${formatAddress({ ...address, host })}`;
   }
 
   protected async reconcile(): Promise<number> {

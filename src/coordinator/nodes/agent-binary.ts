@@ -142,7 +142,7 @@ function binaryPathOf(architecture: Architecture, usePreviousVersion: boolean): 
   if (existsSync(path)) return path;
   if (usePreviousVersion)
     throw new DavitError("not_found", `cannot return to the previous version: ${path} does not exist`, {
-      hint: "agents of this version also work with an older coordinator, so only the coordinator must return to its previous version",
+      hint: "agents of this version also work with an older coordinator, so it is enough to return the coordinator to its previous version",
     });
   throw new DavitError("bootstrap_failed", `cannot find the agent for linux-${architecture}: ${path} does not exist`, {
     hint: `put ${name} of the same release beside the coordinator's binary (npm run build creates it in dist/), then run the same command again`,

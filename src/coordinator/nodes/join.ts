@@ -170,7 +170,7 @@ export class NodeJoiner {
     report({
       step: "ready",
       state: "done",
-      message: `${outcome.nodeName} is ready, its containers get addresses of ${attempt.subnet}`,
+      message: `${outcome.nodeName} is ready; its containers get addresses from ${attempt.subnet}`,
       elapsedMs: clock.bootMs() - startedMs,
     });
     return id;
@@ -353,7 +353,7 @@ const NO_RECOVERED_DATA: RecoveredData = { changes: [], found: [], missing: [] }
  */
 function describeRecoveredData({ found, missing }: RecoveredData): string {
   const missingMessages = missing.map(
-    (name) => `it no longer has volume ${name} ('davit volume forget ${name}' starts empty)`,
+    (name) => `it no longer has volume ${name} (to continue with an empty volume, run 'davit volume forget ${name}')`,
   );
   return [...(found.length === 0 ? [] : [`it has the data of ${found.join(", ")}`]), ...missingMessages].join("; ");
 }

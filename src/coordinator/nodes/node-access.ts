@@ -21,7 +21,7 @@ export async function verifyHostKey(
   throw new DavitError(
     "conflict",
     `cannot update ${node.name}: it presents the host key ${fingerprintOf(keys.hostKey)}, not ${fingerprint}`,
-    { hint: "davit already accepts that key, so there is nothing to change" },
+    { hint: "davit already accepts the presented key, so there is nothing to change" },
   );
 }
 

@@ -24,7 +24,7 @@ export function previewOf(
 function unreachableNotes(names: readonly string[]): readonly string[] {
   if (names.length === 0) return [];
   return [
-    `${names.join(", ")} did not answer: containers that started there after the backup was made stop when the coordinator connects. To keep them, solve the problem first, then run the command again`,
+    `${names.join(", ")} did not answer: any containers that started there after the backup was made will be stopped when the coordinator connects. To keep them, solve the problem first, then run the command again`,
   ];
 }
 

@@ -109,7 +109,7 @@ async function prepare(input: RestorerInput, request: RestoreRequest): Promise<P
 }
 
 function noDataError(dataDir: string): DavitError {
-  return new DavitError("not_found", `cannot restore: ${dataDir} has no data of a coordinator`, {
+  return new DavitError("not_found", `cannot restore: ${dataDir} contains no coordinator data`, {
     hint: "name a backup: davit restore FILE",
   });
 }
@@ -150,7 +150,7 @@ async function loadExistingState(
       "storage_failed",
       `cannot compare the backup with the data in ${dataDir}: ${reasonOf(cause)}`,
       {
-        hint: "replace it with --force: davit keeps the old files beside the new ones",
+        hint: "use --force to replace the existing data: davit keeps the old files beside the new ones",
         cause,
       },
     );
@@ -251,7 +251,7 @@ async function save(
   backup: UnpackedBackup | undefined,
 ): Promise<void> {
   const epoch = await adoptEpochs(results.flatMap(({ report }) => report?.chain ?? []));
-  const source = backup === undefined ? "its existing data" : `a backup of ${backup.manifest.createdAt}`;
+  const source = backup === undefined ? "its existing data" : `a backup made at ${backup.manifest.createdAt}`;
   const subject = { kind: "cluster", id: "cluster", name: "cluster" };
   const events = [`the coordinator was restored from ${source}`, ...notes].map((message) => ({
     type: "coordinator.restored",

@@ -60,7 +60,7 @@ export class RebalanceController extends Controller {
     const attempts = candidate.attempts + 1;
     this.#candidates = new Map(this.#candidates).set(id, { ...candidate, attempts, capacitySinceMs: undefined });
     const attemptSuffix = attempts === 1 ? "" : ` (attempt ${attempts} of ${MAX_ATTEMPTS})`;
-    const reason = `all its tasks are on one node, and others have had room for ${formatSpan(waitMs(candidate))}${attemptSuffix}`;
+    const reason = `all its tasks are on one node, and other nodes have had free capacity for ${formatSpan(waitMs(candidate))}${attemptSuffix}`;
     await queue.commit((state) => spreadOut(worldOf(state), clock.nowMs(), id, reason));
   }
 }

@@ -110,15 +110,15 @@ export class CoordinatorVotes {
 
 function describeRefusal(name: string): string {
   const command = `cd ${STATE_DIR} && rm -rf ${COORDINATOR_STATE_FILES.join(" ")} && systemctl restart davit-agent`;
-  return `refuses this coordinator, because it has followed another one. To keep this one, stop the other (on its host: systemctl disable --now davit), then run as root on ${name}: ${command}`;
+  return `refuses this coordinator, because it has accepted another coordinator. To keep this coordinator, stop the other (on its host: systemctl disable --now davit), then run as root on ${name}: ${command}`;
 }
 
 function refusedByMajorityError({ refusing, counted }: Acceptance): DavitError {
   return new DavitError(
     "forked_history",
-    `the cluster refuses this coordinator, because its data is old: ${refusing.length} of ${counted} nodes (${refusing.join(", ")}) have followed another one`,
+    `the cluster refuses this coordinator, because its data is old: ${refusing.length} of ${counted} nodes (${refusing.join(", ")}) have accepted another coordinator`,
     {
-      hint: "a coordinator with newer data has run this cluster: use that one. If its data is lost for good, run davit restore here: it shows what the nodes run, and makes them accept this data",
+      hint: "a coordinator with newer data has run this cluster: use that one. If its data is lost for good, run davit restore here: it shows what the nodes run, and makes them accept this coordinator's data",
     },
   );
 }

@@ -198,7 +198,7 @@ export class PresenceController extends Controller {
       .then(() => void (this.#lastSaveError = undefined))
       .catch((error: unknown) => {
         const reason = reasonOf(error);
-        if (reason !== this.#lastSaveError) this.context.log.error("cannot save which nodes are lost", { reason });
+        if (reason !== this.#lastSaveError) this.context.log.error("cannot save the list of lost nodes", { reason });
         this.#lastSaveError = reason;
         this.#retrySave();
       });

@@ -1,5 +1,5 @@
-// Tracks nodes whose hosts are shutting down. Sends each such node the number of its tasks that are still moving to
-// other nodes. The node finishes its shutdown when that number is zero.
+// Tracks nodes whose hosts are shutting down, also called "leaving" nodes. Sends each such node the number of its tasks
+// that are still moving to other nodes. The node finishes its shutdown when that number is zero.
 
 import type { NodeId } from "../../core/model/ids.ts";
 import { type LeavingTasks, leavingTasks } from "../../core/plan/moves.ts";

@@ -54,7 +54,7 @@ function decode(bytes: Buffer): History {
   const start = bytes.indexOf("\n") + 1;
   const { format, minute, keys } = JSON.parse(bytes.toString("utf8", 0, start)) as Header;
   if (format !== FORMAT || bytes.length !== start + keys.length * SERIES_BYTES)
-    throw new Error("it has the format of another version of davit");
+    throw new Error("the file has the format of another version of davit");
   const values = new Float32Array(new Uint8Array(bytes.subarray(start)).buffer);
   const series = keys.map(
     (key, index) => [key, values.slice(index * SERIES_LENGTH, (index + 1) * SERIES_LENGTH)] as const,

@@ -1,5 +1,7 @@
 // Copies a volume into a staging volume on another node, for a move or a replica. Each pass sends the files that have
-// changed since the previous one, and rsync sends only the changed parts of those files.
+// changed since the previous one, and rsync sends only the changed parts of those files. After each pass, the source
+// saves its file list (a "listing") under the ID of the target's folder. The target reports its `folderIds`, so that
+// the source can find the listing to compare with.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";

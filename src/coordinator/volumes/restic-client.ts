@@ -68,7 +68,7 @@ export function createResticClient(client: RepositoryClient): ResticClient {
     create: async (target, nodes) => {
       const risk = await client.folderRisk(target);
       if (risk !== undefined)
-        throw new DavitError("conflict", `this folder cannot hold backups: ${risk}. Name another repository`);
+        throw new DavitError("conflict", `this folder cannot hold backups: ${risk}. Choose another repository`);
       await client.init((await openRepository(client, target)).target, await client.newFormat(nodes));
     },
     backUp: async (target, options) => {
@@ -76,7 +76,7 @@ export function createResticClient(client: RepositoryClient): ResticClient {
       const outcome = await backUp(await openRepository(client, target), options);
       return risk === undefined
         ? outcome
-        : { ...outcome, warnings: [...outcome.warnings, `name another repository: ${risk}`] };
+        : { ...outcome, warnings: [...outcome.warnings, `choose another repository: ${risk}`] };
     },
     snapshots: async (target, options) => {
       const repository = await openRepository(client, target);
@@ -109,7 +109,8 @@ async function openRepository(client: RepositoryClient, target: BackupTarget): P
   if (password === (secrets["RESTIC_PASSWORD"] ?? "")) return repository;
   const failure = await repository.run("listSnapshots", {}).then(() => "", reasonOf);
   if (!failure.includes("wrong password")) return repository;
-  const note = "the repository's password includes the carriage return or byte order mark of its secret";
+  const note =
+    "the repository's password includes the carriage return or byte order mark from the secret that holds the password";
   return repositoryWithLockRetry(client, { ...target, secrets: { ...secrets, RESTIC_PASSWORD: password } }, [note]);
 }
 
@@ -184,7 +185,7 @@ async function removeOldBackups(
   } catch (error) {
     const reason = reasonOf(error);
     const remedy = reason.includes("locked")
-      ? ". If that program has ended, davit removes its lock after 30 minutes"
+      ? ". If the process that holds the lock has ended, davit removes the lock after 30 minutes"
       : "";
     return {
       warnings: hasRetention ? [`old backups were not removed: ${reason}${remedy}`] : [],

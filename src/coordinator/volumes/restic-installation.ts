@@ -11,7 +11,7 @@ const FIRST_VERSION_WITH_FORMAT_2 = 14;
 /** Distributions with dnf have always shipped at least this version. */
 const OLDEST_DNF_VERSION = "0.16";
 
-/** Returns undefined if the program is missing or fails. */
+/** Runs a program as root and returns its output. Returns undefined if the program is missing or fails. */
 async function outputOf(host: HostCommands, argv: readonly string[]): Promise<string | undefined> {
   const { exitCode, stdout } = await host.exec(argv, { root: true });
   return exitCode === 0 ? stdout : undefined;
@@ -39,7 +39,10 @@ async function resticVersionOf(host: HostCommands): Promise<string> {
   return (await outputOf(host, ["dnf", "--version"])) === undefined ? "" : OLDEST_DNF_VERSION;
 }
 
-/** A host that does not answer counts as one with an old version. */
+/**
+ * Returns the newest repository format that restic can read on all these hosts. A host that does not answer is assumed
+ * to have an old restic version.
+ */
 export async function newestCommonFormat(hosts: readonly HostCommands[]): Promise<1 | 2> {
   const versions = await Promise.all(hosts.map((host) => resticVersionOf(host).catch(() => "")));
   return versions.every((version) => isResticAtLeast(version, FIRST_VERSION_WITH_FORMAT_2)) ? 2 : 1;

@@ -1,7 +1,8 @@
-// Deletes staging volumes (temporary volumes for incoming data) that no operation uses any more. They are left behind
-// if the coordinator or a node fails during a move, an import, a restore or a replica sync. A node is checked when it
-// connects, and when an operation on it starts or ends. Volumes that cannot be deleted immediately are recorded as
-// "leftovers", so that users can see them.
+// Deletes staging volumes (temporary volumes for incoming data) that no operation uses ("owns") any more. They are left
+// behind if the coordinator or a node fails during a move, an import, a restore or a replica sync. A node is checked
+// when it connects, and when an operation on it starts or ends. Volumes that cannot be deleted immediately are recorded
+// as "leftovers", so that users can see them. `hosts` is the client that lists and deletes staging volumes on the
+// nodes.
 
 import { ChangeSet } from "../../core/commands/change-set.ts";
 import { leftoversOn, recordLeftovers } from "../../core/commands/volumes/staging-leftovers.ts";

@@ -1,5 +1,7 @@
 // Creates, verifies and restores volume backups. Each such operation (a "run") is stored in the cluster state and can
-// safely be interrupted and repeated, so it continues after a coordinator restart.
+// safely be interrupted and repeated, so it continues after a coordinator restart. `hosts` is the client that runs
+// restic on the nodes. A `stage` is the result of a readiness check: either the reason why a run cannot proceed, or the
+// volume, node and repository to use.
 
 import { backupHooksOf } from "../../core/commands/volumes/backup-hooks.ts";
 import {
@@ -112,7 +114,7 @@ export class VolumeBackupController extends Controller {
   async sourceSnapshots(source: BackupSource, nodeId: NodeId): Promise<readonly Snapshot[]> {
     const { queue, worldOf } = this.context;
     const route = checkRepositoryReachable(worldOf(queue.state), nodeId, source.repository);
-    if (route.kind !== "proceed") throw new DavitError("unavailable", `list the backups: ${route.reason}`);
+    if (route.kind !== "proceed") throw new DavitError("unavailable", `cannot list the backups: ${route.reason}`);
     return await this.#input.restic.snapshots(this.#sourceTarget(source, route, NO_VOLUME_ID), { withSizes: true });
   }
 

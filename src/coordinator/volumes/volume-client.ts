@@ -134,7 +134,7 @@ async function receive(
     if (!progress.isPreviousDataDeleted) throw cause;
     const code = cause instanceof DavitError ? cause.code : "unavailable";
     throw new DavitError(code, `${reasonOf(cause)}. ${PREVIOUS_DATA_DELETED}`, {
-      hint: "remove the cause and import again, before you start the volume's services. To go back, see davit volume ls: a second copy returns with davit volume use, and a backup with davit volume restore",
+      hint: "remove the cause and import again, before you start the volume's services. To get the old data back, see davit volume ls: switch to a second copy with davit volume use, or restore a backup with davit volume restore",
       cause,
     });
   }

@@ -1,7 +1,8 @@
 // Keeps copies (replicas) of volumes on other nodes, and promotes a replica to the primary copy when failover is
 // allowed. Most data is copied while the services run. If the services write continuously, their containers are paused
 // while the last changes are copied, so that the replica is a consistent snapshot. An interrupted sync leaves the
-// previous replica intact, and the next attempt resumes it.
+// previous replica intact, and the next attempt resumes it. `hosts` is the client that runs syncs on the nodes, and
+// `store` is the client that lists their volumes and activates copied data. A `stage` is a replica's next action.
 
 import { shouldAutoPromote, autoPromote } from "../../core/commands/volumes/promote-volume-replica.ts";
 import {
@@ -145,7 +146,7 @@ export class VolumeReplicaController extends Controller {
     const atMs = await this.#sync(from, to, volumes, separateNames);
     const histories = await this.#sourceHistories(from, to, volumes);
     if (histories?.some(({ dataId }, index) => dataId !== before?.[index]?.dataId) === true)
-      throw new Error("its data was replaced during the sync");
+      throw new Error("the source volume's data was replaced during the sync");
     // Once this is committed, the new data is the valid replica, even if the coordinator exits now.
     await queue.commit(recordReplicaStaged(replica, atMs, histories));
   }

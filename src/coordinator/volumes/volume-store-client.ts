@@ -16,9 +16,12 @@ import type { AgentClient } from "../agent-client/client.ts";
 const TIMEOUT_MS = 30_000;
 
 export type VolumeStoreClient = {
-  /** Agents of davit 0.2.0 report no histories. */
+  /** Lists the node's volumes with their histories. Agents of davit 0.2.0 report no histories. */
   readonly list: (node: Node) => Promise<Inventory>;
-  /** Returns the data's history. Rejects with `conflict` if the volume is gone, or may not become the primary data. */
+  /**
+   * Records the role of the node's data, such as "primary", and returns the data's history. Rejects with `conflict` if
+   * the volume is gone, or if its data is not allowed to become the primary copy.
+   */
   readonly assignRole: (node: Node, request: AssignRoleRequest) => Promise<DataHistory>;
   /** Swaps the data of a staging volume into the volume. The replaced data is kept. */
   readonly activate: (node: Node, request: ActivateRequest) => Promise<ActivateResponse>;

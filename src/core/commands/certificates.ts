@@ -36,7 +36,7 @@ export function putCertificate(name: string, certificate: SealedCertificate): Co
     if (uncoveredRoute !== undefined)
       throw new DavitError(
         "conflict",
-        `cannot add certificate ${name}: it does not cover ${uncoveredRoute.host}, for which ${uncoveredRoute.service} uses it`,
+        `cannot add certificate ${name}: it does not cover ${uncoveredRoute.host}, but ${uncoveredRoute.service} uses it for that host name`,
         {
           hint: `add a certificate for that host name; this one is for ${certificate.hosts.join(", ")}`,
         },
@@ -58,11 +58,11 @@ export function removeCertificate(name: string): Command<Certificate> {
     const [usage] = routesUsing(state, name);
     if (record.source !== "own")
       throw new DavitError("conflict", `cannot remove certificate ${name}: davit manages it, for ingress routes`, {
-        hint: "davit removes it with the last of these routes. To replace it now: davit certificate renew",
+        hint: "davit removes it when no route uses it any more. To replace it now: davit certificate renew",
       });
     if (usage !== undefined && usage.isExplicit)
       throw new DavitError("in_use", `cannot remove certificate ${name}: ${usage.service} uses it for ${usage.host}`, {
-        hint: "change the route's tls first",
+        hint: "change the route's 'tls' setting first",
       });
     const changeSet = new ChangeSet();
     changeSet.remove("certificate", record);

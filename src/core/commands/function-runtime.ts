@@ -14,7 +14,10 @@ import { ChangeSet } from "./change-set.ts";
 import { serviceEvent, withoutLastChange } from "./services.ts";
 import { currentVersion } from "./versions.ts";
 
-/** Ignores lost nodes (`lastSeenAtMs` is set). Restarts a service by incrementing its `force` counter. */
+/**
+ * Records the nodes' function runtimes, and restarts the functions once all nodes have the same new runtime. Ignores
+ * lost nodes (`lastSeenAtMs` is set). Restarts a service by incrementing its `force` counter.
+ */
 export function syncFunctionRuntime(state: State, nowMs: number): CommandOutcome<void> {
   const liveNodes = [...state.nodeStatus.values()].filter(
     ({ id, lastSeenAtMs }) => state.node.has(id) && lastSeenAtMs === undefined,

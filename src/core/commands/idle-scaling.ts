@@ -39,7 +39,9 @@ export function scaleDownIdle(state: State, ids: readonly ServiceId[]): CommandO
     if (service === undefined || !canScaleDown(state, service)) continue;
     const min = currentVersion(state, service).spec.scale?.min ?? 0;
     const next = changeSet.replace("service", service, { ...service, idleReplicas: min });
-    changeSet.event(serviceEvent("service.asleep", next, `no connections; ${formatTaskCount(min)} until the next one`));
+    changeSet.event(
+      serviceEvent("service.asleep", next, `no connections; ${formatTaskCount(min)} until the next connection`),
+    );
   }
   return changeSet.finish(undefined);
 }

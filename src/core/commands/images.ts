@@ -145,7 +145,7 @@ export function withStoredImage(state: State, action: string, spec: ServiceSpec)
   if (image !== undefined) return { ...spec, template: { ...spec.template, container: { ...container, image } } };
   if (isClusterImage(container.image) && !keptReferences(state).has(container.image)) {
     const error = validationError(spec.name, `its image ${shortReference(container.image)} is not in the cluster`);
-    throwIfInvalid(action, [{ ...error, hint: "build and send it: davit deploy --build" }]);
+    throwIfInvalid(action, [{ ...error, hint: "build the image and send it to the cluster: davit deploy --build" }]);
   }
   return spec;
 }

@@ -36,9 +36,9 @@ export function runJob(input: ServiceRef): Command<Service> {
     if (activeRun !== undefined && overlap === "forbid")
       throw new DavitError(
         "conflict",
-        `cannot run ${service.name}: run ${activeRun.number} is still active, and x-davit.job.overlap is forbid`,
+        `cannot run ${service.name}: run ${activeRun.number} is still active, and x-davit.job.overlap is 'forbid'`,
         {
-          hint: `wait until it ends (davit job history ${service.name}), or set overlap to allow or replace`,
+          hint: `wait until it ends (davit job history ${service.name}), or set 'overlap' to 'allow' or 'replace'`,
         },
       );
     const job = service.job ?? { suspended: false, requested: 0 };

@@ -101,15 +101,16 @@ export function confirmDead(input: { readonly ref: string; readonly isConnected:
 
 /**
  * Confirms that an unknown host will not return. A host is unknown if the coordinator was restored from a backup that
- * was made before the host joined. Volumes then stop waiting for the host. If it is added again later, its volume data
- * is still compared with the cluster's.
+ * was made before the host joined. `uncheckedHosts` lists such hosts, because their volume data has not been checked
+ * yet. After the confirmation, volumes stop waiting for the host. If it is added again later, its volume data is still
+ * compared with the cluster's.
  */
 export function confirmUnknownHostDead(name: string): Command<void> {
   return (state) => {
     const cluster = clusterOf(state);
     const { uncheckedHosts: hosts = [] } = cluster;
     const dead = hosts.find((host) => host.name === name);
-    if (dead === undefined) throw new DavitError("not_found", `no volume waits for a host ${name}`);
+    if (dead === undefined) throw new DavitError("not_found", `no volume waits for a host named ${name}`);
     const uncheckedHosts = hosts.map((host) => (host === dead ? { name, host: host.host } : host));
     const changeSet = new ChangeSet();
     changeSet.change({ op: "put", kind: "cluster", record: { ...cluster, uncheckedHosts } });
@@ -200,7 +201,7 @@ function checkPatch(node: Node, patch: NodePatch, allNodes: readonly Node[]): vo
     }
   }
   if (patch.drainDeadlineMs !== undefined && patch.availability !== "drain")
-    throw new DavitError("invalid_input", `${prefix}: a deadline needs availability drain`);
+    throw new DavitError("invalid_input", `${prefix}: a deadline can only be set together with availability 'drain'`);
   for (const [kind, ids] of Object.entries(patch.generic ?? {})) {
     if (!GENERIC_KIND.test(kind))
       throw new DavitError(

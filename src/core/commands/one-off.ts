@@ -31,7 +31,10 @@ export type OneOffOptions = Pick<ContainerSpec, "command" | "entrypoint" | "user
  */
 export type OneOffTemplate = { readonly stack: StackSpec; readonly secrets: readonly IncomingSecret[] };
 
-/** Copies a deployed service. Throws `conflict` for a function, and `not_supported` if all agents are too old. */
+/**
+ * Copies a deployed service. Throws `conflict` if the service is a function, and `not_supported` if all agents are too
+ * old.
+ */
 export function createOneOff(ref: string, options: OneOffOptions): Command<Service> {
   return (state, context) => {
     const source = resolveService(state, ref);

@@ -122,7 +122,7 @@ function portConflictError(name: string, spec: PortSpec, owners: readonly UsedPo
   const hint =
     first?.node === undefined
       ? (first?.hint ?? "publish another port. A published port answers on every node, so only one service can have it")
-      : `stop that program on ${hostList}, or publish another port. A published port answers on every node, so davit would take the program's connections`;
+      : `stop that program on ${hostList}, or publish another port. A published port answers on every node, so davit would intercept the program's connections`;
   const message = `${subject} ${first?.usage ?? "taken"}`;
   return new DavitError("conflict", `cannot publish the ports of ${name}: ${message}`, {
     hint,

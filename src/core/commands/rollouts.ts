@@ -57,7 +57,12 @@ export function abortRollout(input: ServiceRef): Command<Service> {
   return (state, context) => {
     const { service, rollout } = findRollout(state, "abort", input);
     if (service.isRollback)
-      throw rolloutConflictError("abort", service, "it is already a rollback", "deploy the version that it should run");
+      throw rolloutConflictError(
+        "abort",
+        service,
+        "it is already a rollback",
+        "deploy the version that the service should run",
+      );
     if (!isInProgress(rollout) && rollout.state !== "watching") throw nothingToDoError("abort", service, rollout);
     const target = manualRollbackVersion(state, service.id, rollout);
     if (target === undefined) {
@@ -156,7 +161,7 @@ function saveRolloutRequest(
 function nothingToDoError(verb: string, service: Service, rollout: Rollout): DavitError {
   const reason =
     rollout.fromVersion === undefined && isInProgress(rollout)
-      ? "it is the first deployment, which has started all tasks already"
+      ? "it is the first deployment, and all its tasks have already been started"
       : `there is nothing to ${verb}: it is ${formatState(rollout)}`;
   const hint =
     verb === "abort" ? `to return to an earlier version: davit service rollback ${service.name}` : historyHint(service);

@@ -28,14 +28,14 @@ export function putSecret(newSecret: IncomingSecret, replace: boolean): Command<
       });
     if (existing !== undefined && !replace)
       throw new DavitError("already_exists", `cannot create secret ${name}: it exists`, {
-        hint: `to change its value, and update the services that have it: davit secret create --replace ${name}`,
+        hint: `to change its value and update the services that use it: davit secret create --replace ${name}`,
       });
     const encryptedVolumes = [...state.volume.values()].filter((volume) => isEncryptedWith(state, volume, name));
     if (existing !== undefined && existing.value !== newSecret.value.id && encryptedVolumes.length > 0)
       throw new DavitError(
         "in_use",
         `cannot change secret ${name}: backups of ${encryptedVolumes.map((volume) => volume.name).join(", ")} can only be read with its current value`,
-        { hint: "create another secret, and name it as x-davit.backup.password with a new repository" },
+        { hint: "create another secret, set x-davit.backup.password to its name, and use a new repository" },
       );
     const changeSet = new ChangeSet();
     const step = storeSecret(state, newSecret, undefined, context, changeSet);
@@ -75,7 +75,7 @@ export function removeSecret(ref: string): Command<Secret> {
       throw new DavitError(
         "in_use",
         `cannot remove secret ${secret.name}: ${users.join(", ")} ${users.length === 1 ? "uses" : "use"} it`,
-        { hint: "deploy without it first, or remove what uses it" },
+        { hint: "first deploy without the secret, or remove the services and volumes that use it" },
       );
     const changeSet = new ChangeSet();
     changeSet.remove("secret", secret);

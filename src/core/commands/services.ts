@@ -21,7 +21,10 @@ import { releaseAddress } from "./service-address.ts";
 import { retryFailedRollout } from "./retry-rollout.ts";
 import { addVersion, currentVersion, rollbackTarget, specOf, versionsOf } from "./versions.ts";
 
-/** `ref` is a name, ID or ID prefix. `ifMatch` is the index that the caller expects, if any. */
+/**
+ * `ref` is a name, ID or ID prefix. `ifMatch` is the index (revision number) that the caller expects the service to
+ * have, if any.
+ */
 export type ServiceRef = { readonly ref: string; readonly ifMatch?: IfMatch | undefined };
 
 /**
@@ -207,7 +210,7 @@ export function withoutStop({ stopped: _stopped, ...rest }: Service): Service {
 
 /**
  * Returns the service without the fields that apply only to its last change, such as the user's rollout requests. If
- * the service was scaled down while idle, this also scales it up again.
+ * the service was scaled down while idle, `withoutSleep` also scales it up again.
  */
 export function withoutLastChange({
   rolloutRequest: _rolloutRequests,

@@ -19,7 +19,10 @@ export function stopService(input: ServiceRef): Command<Service> {
   };
 }
 
-/** Starts a stopped service, or wakes one that is scaled down because it is idle. A suspended job stays suspended. */
+/**
+ * Starts a stopped service, or wakes one that is asleep (scaled down because it is idle). A suspended job stays
+ * suspended.
+ */
 export function startService(input: ServiceRef): Command<Service> {
   return (state, { nowMs }) => {
     const service = findServiceForUpdate(state, "start", input);

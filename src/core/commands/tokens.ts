@@ -29,9 +29,13 @@ export function createToken(request: TokenRequest): Command<UserToken> {
     if (!Number.isSafeInteger(lifetimeS) || lifetimeS < 1 || lifetimeS > MAX_TOKEN_LIFETIME_S)
       throw new DavitError("invalid_input", `${prefix}: it must expire within ten years`);
     if (request.stack !== undefined && request.role !== "deployer") {
-      throw new DavitError("invalid_input", `${prefix}: only a deployer can be bound to a stack`, {
-        hint: "use the role deployer, or leave out the stack",
-      });
+      throw new DavitError(
+        "invalid_input",
+        `${prefix}: only a token with the role 'deployer' can be bound to a stack`,
+        {
+          hint: "use the role 'deployer', or leave out the stack",
+        },
+      );
     }
     const changeSet = new ChangeSet();
     const activeTokens: UserToken[] = [];

@@ -38,7 +38,7 @@ export function unmetDependency(
     const blocker = serviceNamed(world, dependency.service);
     if (blocker === undefined || (!isFirstDeployment && !isChanging(world, blocker))) continue;
     const reason = checkDependency(world, blocker, dependency);
-    if (reason !== undefined) return { blocker, reason: `${blocker.name} comes first: ${reason}` };
+    if (reason !== undefined) return { blocker, reason: `waiting for its dependency ${blocker.name}: ${reason}` };
   }
   return undefined;
 }

@@ -36,7 +36,10 @@ export function isAnyNodeSilent(world: World): boolean {
   return false;
 }
 
-/** Returns the nodes that are not lost and have not applied this routes generation, sorted by name. */
+/**
+ * Returns the nodes that are not lost and have not applied this generation (version number) of the routes, sorted by
+ * name.
+ */
 export function nodesBehind(world: World, generation: number): readonly Node[] {
   if (generation === 0) return [];
   return [...world.state.node.values()]

@@ -5,7 +5,10 @@ import type { NodeId } from "../model/ids.ts";
 import { stagingName } from "../model/staging-volume.ts";
 import type { State } from "../model/world.ts";
 
-/** Returns the names of the staging volumes that a transfer, a restore or a replica may have on this node. */
+/**
+ * Returns the names of the staging volumes that a transfer, a restore or a volume replica (a standby copy) may own on
+ * this node.
+ */
 export function ownedStagingNames(
   { volumeTransfer, volumeBackup, volumeReplica }: State,
   nodeId: NodeId,

@@ -15,7 +15,7 @@ const FAILED_RESTORE_RETENTION_MS = 86_400_000;
 const DAMAGE_PATTERN = /ciphertext verification failed|(invalid|wrong) data returned/i;
 
 export const DAMAGE_ADVICE =
-  "new backups in it can share the damage, because restic does not store the same data twice. Back up to another place (x-davit.backup.repository, or --to) and verify that backup; restic check --read-data lists the damage";
+  "new backups in this repository can be damaged too, because restic does not store the same data twice. Back up to another repository (x-davit.backup.repository, or --to) and verify that backup; restic check --read-data lists the damage";
 
 /** The text appended to the error message if an import fails after `--delete-previous` has deleted the old data. */
 export const PREVIOUS_DATA_DELETED = "The previous data was deleted to make space, so the volume is empty";
@@ -92,7 +92,7 @@ export function isSameSnapshot(a: string, b: string): boolean {
 }
 
 export function emptyVolumeRefusal(volume: string): string {
-  return `the volume is empty, but its last backup is not, and empty backups could push that one out. To get the data back, first look in davit volume ls: a second copy is kept as ${volume}.replaced-ID, may be newer than the backup, and returns with davit volume use. Otherwise: davit volume restore ${volume}. To back up the empty volume: davit volume backup ${volume} --force`;
+  return `the volume is empty, but its last backup is not, and empty backups could push that backup out of the repository. To get the data back, first look in davit volume ls: a second copy is kept as ${volume}.replaced-ID, may be newer than the backup, and can be brought back with 'davit volume use'. Otherwise: davit volume restore ${volume}. To back up the empty volume: davit volume backup ${volume} --force`;
 }
 
 /** True for the error of a backup that was refused because the volume is new or empty. */

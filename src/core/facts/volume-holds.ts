@@ -54,8 +54,8 @@ export function volumeHold(state: State, volume: Volume): VolumeHold | undefined
     reason:
       nodes.length > 1
         ? `the copies on ${nodes.join(" and ")} may each have writes that the other lacks`
-        : `the history on ${nodes.join()} says that the data there is not the current data`,
-    hint: `compare the copies in davit volume ls, and choose one: ${choose}. The others stay until davit volume prune`,
+        : `the data history recorded on ${nodes.join()} says that the data there is not the current data`,
+    hint: `compare the copies in davit volume ls, and choose one: ${choose}. The others stay until you run davit volume prune`,
   };
 }
 

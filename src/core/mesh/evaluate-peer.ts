@@ -42,7 +42,7 @@ export function evaluatePeer(from: string, measurement: PeerMeasurement): PeerEv
     return {
       verdict: "bad",
       problem: `large packets (${largePackets.bytes} bytes) from ${from} to ${name} are lost, small ones arrive: something between them has a smaller MTU`,
-      hint: `lower the MTU of the hosts' links (ip link set dev LINK mtu 1400, on both, and in their network configuration); the mesh follows within a minute`,
+      hint: `lower the MTU of the hosts' links (ip link set dev LINK mtu 1400 on both hosts, and the same in their network configuration); the mesh adjusts its own MTU within a minute`,
     };
   const lossRate = 1 - smallPackets.back / smallPackets.sent;
   if (lossRate > MAX_TOLERATED_LOSS)

@@ -137,7 +137,10 @@ export function compareDocumentVersions(a: DocumentVersion, b: DocumentVersion):
  */
 export type AssignmentsDelta = DocumentVersion & {
   readonly base?: DocumentVersion;
-  /** Only in a full snapshot: the last reported status of each task, for an agent that has lost its state. */
+  /**
+   * Set only in a full snapshot. It holds the last status of each task that the coordinator knows, for an agent that
+   * has lost its state.
+   */
   readonly known?: Readonly<Record<string, TaskStatus>>;
   /** The sections to add or replace. */
   readonly put: Assignments["sections"];

@@ -36,7 +36,7 @@ export function decodeFolder(bytes: Uint8Array): readonly FolderEntry[] {
   try {
     value = JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
   } catch (cause) {
-    throw new DavitError("invalid_input", "cannot read a folder's files: they are damaged", { cause });
+    throw new DavitError("invalid_input", "cannot read a folder's files: the encoded data is damaged", { cause });
   }
   if (!Array.isArray(value) || value.length > MAX_FOLDER_ENTRIES || !value.every(isEntry))
     throw new DavitError("invalid_input", "cannot read a folder's files: their format is invalid");

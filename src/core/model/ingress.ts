@@ -33,8 +33,9 @@ export function hostProblem(host: string): string | undefined {
   if (host === "") return "is empty: write shop.example.com";
   if (host.length > MAX_HOST_LENGTH)
     return `'${truncated}' has ${host.length} characters: a host name has at most ${MAX_HOST_LENGTH}`;
-  if (/^\[?[0-9a-f]*:[0-9a-f:.]*\]?$/i.test(host)) return `'${truncated}' is an IPv6 address: routes are by host name`;
-  if (/^\d+(\.\d+){3}$/.test(host)) return `'${truncated}' is an address: routes are by host name`;
+  if (/^\[?[0-9a-f]*:[0-9a-f:.]*\]?$/i.test(host))
+    return `'${truncated}' is an IPv6 address: a route needs a host name`;
+  if (/^\d+(\.\d+){3}$/.test(host)) return `'${truncated}' is an IP address: a route needs a host name`;
   const urlHost = /^[a-z]+:\/\/([^/:]+)/i.exec(host)?.[1];
   if (urlHost !== undefined) return `'${truncated}' is a URL: write the host name alone, ${urlHost.toLowerCase()}`;
   if (host.includes("/")) return `'${truncated}' contains a path: move it to the key 'path'`;
@@ -56,10 +57,10 @@ export function pathProblem(path: string): string | undefined {
   const truncated = path.length > 60 ? `${path.slice(0, 60)}…` : path;
   if (path.length > 1_024) return `'${truncated}' has ${path.length} characters: at most 1024`;
   if (!path.startsWith("/")) return `'${truncated}' must begin with /`;
-  if (DOT_SEGMENT.test(path)) return `'${truncated}' has a dot segment: write the resolved path`;
+  if (DOT_SEGMENT.test(path)) return `'${truncated}' has a '.' or '..' segment: write the resolved path`;
   return PATH.test(path)
     ? undefined
-    : `'${truncated}' is not a path of letters, digits and -._~!$&()+,;=:@ without a query`;
+    : `'${truncated}' is not a valid path: use letters, digits and -._~!$&()+,;=:@ without a query`;
 }
 
 const IPV4_OR_CIDR = /^(\d{1,3}\.){3}\d{1,3}(\/\d{1,2})?$/;
@@ -114,11 +115,11 @@ export function tcpProblems(route: IngressSpec): readonly string[] {
   if (route.protocol !== "tcp") return [];
   const unsupported = Object.keys(optionsOf(route)).filter((key) => !TCP_OPTIONS.has(key));
   return [
-    ...(route.path === "/" ? [] : ["protocol tcp is routed by host name only: remove path"]),
+    ...(route.path === "/" ? [] : ["protocol tcp is routed by host name only: remove the key 'path'"]),
     ...(route.tls === "off" && route.plainHttp !== true
       ? []
-      : ["protocol tcp needs TLS in the containers: remove tls and http"]),
-    ...unsupported.map((key) => `protocol tcp is not possible with ${toComposeKey(key)}: remove it`),
+      : ["protocol tcp needs the containers to handle TLS: remove the keys 'tls' and 'http'"]),
+    ...unsupported.map((key) => `protocol tcp is not possible with '${toComposeKey(key)}': remove that key`),
   ];
 }
 

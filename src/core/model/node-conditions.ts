@@ -22,7 +22,7 @@ export const CONDITIONS = {
     label: "disk full",
     effect: LOWEST_PRIORITY_EFFECT,
     remedy: "delete files on its host or enlarge the disk; 'df -h', 'df -i' and 'docker system df' show the usage",
-    recovery: "its disk can take data again",
+    recovery: "its disk can be written to again",
   },
   memory: {
     label: "memory low",
@@ -34,7 +34,7 @@ export const CONDITIONS = {
     label: "mesh down",
     effect: LOWEST_PRIORITY_EFFECT,
     remedy:
-      "run 'davit node check'; firewalls must allow the mesh's UDP port (by default 51820), and input and forwarding for davit-wg, davit-vx and davit0",
+      "run 'davit node check'; firewalls must allow the mesh's UDP port (by default 51820), and incoming and forwarded traffic on the interfaces davit-wg, davit-vx and davit0",
     recovery: "the mesh reports no fault any more",
   },
   ingress: {

@@ -62,8 +62,8 @@ export function hostIpProblem(ip: string | undefined): string | undefined {
 }
 
 /**
- * Returns the ports to send to nodes. Earlier releases stored any host address. A port with an address that is not IPv4
- * is omitted, because it would invalidate all of the node's firewall rules.
+ * Returns the ports to send to nodes. Earlier releases stored host addresses without validating them. A port with an
+ * address that is not IPv4 is omitted, because it would invalidate all of the node's firewall rules.
  */
 export function bindablePorts<Port extends { readonly hostIp?: string }>(ports: readonly Port[]): readonly Port[] {
   if (ports.every(({ hostIp }) => hostIp === undefined)) return ports;

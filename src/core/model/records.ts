@@ -230,7 +230,10 @@ export type Task = {
    * without it.
    */
   readonly deregistration?: { readonly startedAtMs: WallMs; readonly routesGeneration: number };
-  /** Only for tasks with a task lease: the first generation of assignments that orders the task to stop. */
+  /**
+   * The first generation of assignments that orders the task to stop. Set only for tasks with a task lease (a time
+   * limit for running without contact to the coordinator).
+   */
   readonly stopGeneration?: number;
   /** Set once the task has stopped and released its address, which another task may now have. */
   readonly isAddressReleased?: true;

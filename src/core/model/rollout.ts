@@ -6,7 +6,10 @@ import type { ServiceId, TaskId, WallMs } from "./ids.ts";
 
 export type { RolloutState } from "../../contract/constants.ts";
 
-/** The newest rollout of a service. There is one record per service. Key: the service's id. */
+/**
+ * The newest rollout of a service. There is one record per service. Key: the service's id. `force` is the service's
+ * count of forced restarts for this rollout.
+ */
 export type Rollout = {
   readonly id: ServiceId;
   readonly fromVersion?: number;

@@ -3,7 +3,10 @@
 
 import type { NodeId, VolumeId, WallMs } from "./ids.ts";
 
-/** `incoming` holds the data of a move, an import or a restore. `copying` holds the next version of a replica. */
+/**
+ * `incoming` holds the data of a move, an import or a restore. `copying` holds the next version of a volume replica (a
+ * standby copy on a second node).
+ */
 export type StagingKind = "incoming" | "copying";
 
 /** A staging volume that an ended operation may have left on a node. `failure` says why it could not be deleted. */

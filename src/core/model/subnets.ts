@@ -57,7 +57,7 @@ export function checkPool(text: string): Cidr {
   const maxBits = NODE_SUBNET_BITS - SERVICE_SHARE_BITS;
   if (pool.bits > maxBits || pool.bits < 8) {
     throw new DavitError("invalid_input", `address pool ${text}: must be between /8 and /${maxBits}`, {
-      hint: `each node takes a /${NODE_SUBNET_BITS} of it, services the last eighth: a /16 has room for ${lastNodeNumber({ base: 0, bits: 16 })} nodes, a /${maxBits} for ${lastNodeNumber({ base: 0, bits: maxBits })}`,
+      hint: `each node takes a /${NODE_SUBNET_BITS} of the pool, and services take its last eighth: a /16 has room for ${lastNodeNumber({ base: 0, bits: 16 })} nodes, a /${maxBits} for ${lastNodeNumber({ base: 0, bits: maxBits })}`,
     });
   }
   return pool;

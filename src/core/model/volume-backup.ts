@@ -10,8 +10,8 @@ export const SSH_KEY_VARIABLE = "DAVIT_SSH_KEY";
 export type BackupOperation = "backup" | "verify" | "restore";
 
 /**
- * Identifies a volume's backups in a repository, and the secrets needed to read them. The volume itself does not need
- * to exist.
+ * Identifies a volume's backups in a repository, and the secrets needed to read them. `password` is the name of the
+ * secret that holds the repository's password. The volume itself does not need to exist.
  */
 export type BackupSource = Pick<BackupSpec, "repository" | "secretEnv" | "sshKey"> & {
   /** The name of the volume that the backups were made of. */

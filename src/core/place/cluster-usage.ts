@@ -10,7 +10,7 @@ import { type State, versionKey } from "../model/world.ts";
 import { templateKeyOf, type NodeUsage, type PinnedVolume } from "./node-usage.ts";
 import type { PlacementRequest } from "./placement-request.ts";
 
-/** A node ranks last for a version after this many failed attempts within FAILURE_WINDOW_MS. */
+/** A node ranks last for a service version after this many failed attempts within FAILURE_WINDOW_MS. */
 const FAILURE_THRESHOLD = 3;
 const FAILURE_WINDOW_MS = 600_000;
 
@@ -301,7 +301,10 @@ export class ClusterUsage {
     };
   }
 
-  /** Returns the pinned volumes among `names`, with the nodes that hold their data. */
+  /**
+   * Returns the pinned volumes among `names`, with the nodes that hold their data. A volume is pinned if it is on a
+   * node's local disk, so that its tasks must run there.
+   */
   pinsOf(names: readonly string[]): readonly PinnedVolume[] {
     if (names.length === 0) return [];
     return names.flatMap((name) => this.#pins.get(name) ?? []);

@@ -212,7 +212,7 @@ export function constraintProblem(constraint: Constraint): string | undefined {
 function roleProblem(constraint: Constraint): string | undefined {
   const { attribute, operator, value } = constraint;
   if (attribute !== "node.role" || (operator === "==") === (value.toLowerCase() === "worker")) return undefined;
-  return `'${renderConstraint(constraint)}' fits no node: the coordinator runs no tasks, and every node is a worker. Label one (davit node label n1 main=1) and write node.labels.main == 1`;
+  return `'${renderConstraint(constraint)}' fits no node: the coordinator runs no tasks, and every node is a worker. Label one node (davit node label n1 main=1) and write node.labels.main == 1`;
 }
 
 const FIXED_ATTRIBUTES = [

@@ -123,7 +123,7 @@ export function findBetterNode(
   for (const { name, scoreOf } of scoresOf(schedulingContext(world, cluster, nowMs, request))) {
     const [currentScore, candidateScore] = [scoreOf(currentNode), scoreOf(candidateNode)];
     if (currentScore === candidateScore) continue;
-    const reason = `${name}: ${currentScore} beside it on ${currentNode.node.name}, ${candidateScore} on ${candidateNode.node.name}`;
+    const reason = `${name}: ${currentScore} on ${currentNode.node.name} (not counting this task), ${candidateScore} on ${candidateNode.node.name}`;
     return candidateScore < currentScore ? { placed: placement.placed, reason } : undefined;
   }
   return undefined;

@@ -94,8 +94,9 @@ function busyFraction({ metrics: metricsByNode }: World, { node, status }: NodeU
 
 /**
  * Prefers the emptiest node. Nodes are compared first by their number of tasks with the same template, because a
- * rollout replaces tasks with older templates. The number of all tasks of the service comes next. Reservations and load
- * are rounded to coarse steps, because small differences do not matter.
+ * rollout replaces tasks with older templates. The number of all tasks of the service comes next. Reservations are
+ * rounded down to tenths of the node's capacity ("tenths reserved"), and load to quarters ("quarters busy"), because
+ * small differences do not matter.
  */
 function spread({ world, request, nowMs }: SchedulingContext): readonly Score[] {
   return [

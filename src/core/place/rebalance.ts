@@ -69,7 +69,7 @@ function withoutTemporaryData(world: World): World {
 function skipReason(world: World, service: Service, version: ServiceVersion): string | undefined {
   const { state } = world;
   const { placement } = version.spec.template;
-  if (version.spec.rebalance === false) return "its file says rebalance: false";
+  if (version.spec.rebalance === false) return "its Compose file says 'rebalance: false'";
   if (placement.with !== undefined) return `it follows ${placement.with}`;
   // Binpack fills nodes while rebalancing empties them, so they would undo each other.
   if (placement.strategy === "binpack") return "its strategy is binpack";
@@ -92,7 +92,7 @@ function immovableFollowerReason(state: State, { name }: Service): string | unde
     const spec = state.serviceVersion.get(versionKey(id, version))?.spec;
     if (spec?.template.placement.with !== name) continue;
     const immovableCause = immovableReason(state, spec.template);
-    if (immovableCause !== undefined) return `${spec.name} follows it: ${immovableCause}`;
+    if (immovableCause !== undefined) return `${spec.name} must run next to it and cannot move: ${immovableCause}`;
   }
   return undefined;
 }

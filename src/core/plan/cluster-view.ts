@@ -282,7 +282,10 @@ export class ClusterView {
     if (task.nodeId !== undefined && !this.hasEngine(task.nodeId) && !this.isLost(task.nodeId))
       return { reason: `${reason}: Docker does not answer there`, waitsFor: "task" };
     return isOnLostNode(this.#world, task)
-      ? { reason: `${reason}: ${nodeName} is lost, and it may run there until its lease is over`, waitsFor: "task" }
+      ? {
+          reason: `${reason}: ${nodeName} is lost, and the old task may run there until its lease has expired`,
+          waitsFor: "task",
+        }
       : { reason, waitsFor: "task" };
   }
 

@@ -21,7 +21,7 @@ export function describeStep(step: Step, state: State): string {
     case "place":
       return `${step.preparedFor === undefined ? "place" : "prepare"} ${nameOf(step.taskId, state)} on ${nodeName(state, step.nodeId)}`;
     case "start":
-      return `start ${nameOf(step.taskId, state)}, which is prepared${step.after === undefined ? "" : ", when the task before it has stopped"}`;
+      return `start ${nameOf(step.taskId, state)}, which is prepared${step.after === undefined ? "" : ", once its predecessor has stopped"}`;
     case "wait":
       return step.reason === ""
         ? `${nameOf(step.taskId, state)} does not wait any more`

@@ -23,7 +23,7 @@ export function stopLostDuplicates(
     if (successor !== undefined)
       builder.stopGracefully(
         task,
-        `replaced by a task on ${view.nodeName(successor.record.nodeId)}, ready for a minute`,
+        `replaced by a task on ${view.nodeName(successor.record.nodeId)} that has been ready for a minute`,
       );
   }
 }

@@ -41,7 +41,10 @@ export class MoveBudget {
     return true;
   }
 
-  /** Whether a requested move may start now. An automatic move also waits until no other task is changing. */
+  /**
+   * Whether a move may start now. An automatic move (`isExclusive`) also waits until no other task of the service is
+   * being replaced.
+   */
   allows({ isExclusive }: Move): boolean {
     return this.#remaining > 0 && !(isExclusive === true && this.#hasMoveInProgress);
   }

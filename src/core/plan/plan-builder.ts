@@ -165,7 +165,8 @@ export class PlanBuilder {
   /**
    * Stops a task whose replacement is waiting for it to stop. If no other task is serving, this task stays in the
    * routes until it has stopped. Its connections are then not drained, because a single open connection would delay the
-   * replacement for all clients. If the Compose file sets a drain time, the task is stopped gracefully instead.
+   * replacement for all clients. If the Compose file sets a drain time (`reach.drainMs`), the task is stopped
+   * gracefully instead.
    */
   handOver({ tasks, versionOf }: ServiceSnapshot, task: EvaluatedTask, reason: string): void {
     const { record, status, isOnLostNode } = task;

@@ -247,7 +247,7 @@ function surplusReason(view: ClusterView, service: Service, { record }: Evaluate
   if (node.confirmedDeadAtMs !== undefined) return `${node.name} is confirmed dead`;
   return node.availability === "drain"
     ? `${node.name} is draining`
-    : `${node.name} does not meet the placement any more`;
+    : `${node.name} does not meet the placement rules any more`;
 }
 
 /**

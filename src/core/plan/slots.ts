@@ -105,7 +105,7 @@ function stopIfLeaseExpired(builder: PlanBuilder, { version }: ServiceSnapshot, 
     builder.wait(task, { reason: describeFailoverDelay(view, nodeId, afterMs) });
     return false;
   }
-  builder.stopGracefully(task, `${view.nodeName(nodeId)} is lost, and its lease is over`);
+  builder.stopGracefully(task, `${view.nodeName(nodeId)} is lost, and the task's lease has expired`);
   return true;
 }
 
@@ -336,7 +336,7 @@ function planMove(
     return "";
   }
   if (isStopFirst(snapshot, version) && drainUntilMs(view, task) !== undefined && !wouldFit())
-    return `${reason}; no other node is eligible, and it stays until the deadline`;
+    return `${reason}; no other node is eligible, so the task stays until the drain deadline`;
   if (!budget.tryConsume(task)) return `${reason}; it ${budget.reason}`;
   replace(builder, snapshot, slot, task, version, reason);
   return "";

@@ -21,7 +21,7 @@ function issuanceProblem({ name, state, trouble: issuanceError }: CertificateVie
   return {
     kind: "certificate_not_issued",
     severity: state === "valid" ? "warning" : "error",
-    summary: "gets no new certificate",
+    summary: "could not be issued or renewed",
     reason: issuanceError,
     remedy: `Check that the host name resolves to the nodes and that port 80 is open. Then run davit certificate renew ${name}.`,
   };

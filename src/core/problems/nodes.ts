@@ -58,7 +58,9 @@ function refusalProblem({ refusal }: NodeView, pause: CoordinatorPause | undefin
     kind: "node_refuses_coordinator",
     severity: "error",
     summary:
-      pause === undefined ? "refuses this coordinator" : "refuses this coordinator, so the coordinator changes nothing",
+      pause === undefined
+        ? "refuses this coordinator"
+        : "refuses this coordinator, so the coordinator makes no changes",
     reason: pause === undefined ? refusal : `${pause.reason}. This node ${refusal}`,
     remedy:
       "Decide which coordinator to keep, and stop the other one. Until then the node keeps its old routes, so its published ports may fail or serve old versions: send no clients there.",
@@ -225,7 +227,7 @@ function diskProblem({ measured: metrics, conditions = [] }: NodeView): ProblemD
     kind: "node_disk_low",
     severity: "warning",
     summary: "has a nearly full disk",
-    reason: `less than ${LOW_DISK_FRACTION * 100} % are free`,
+    reason: `less than ${LOW_DISK_FRACTION * 100} % of the disk is free`,
     remedy: "Delete data on the host, or enlarge its disk.",
   };
 }

@@ -119,7 +119,7 @@ export function jobProblems(
         severity: "warning",
         summary: "cannot start a task",
         reason,
-        remedy: asSentence(dataHintOf(taskId) ?? "correct the job, or give a node what it needs"),
+        remedy: asSentence(dataHintOf(taskId) ?? "correct the job, or give a node what the job needs"),
         cause: state === "pending" ? "placement" : isImageFailure(reason) ? "image" : "container_start",
         taskId,
       }),

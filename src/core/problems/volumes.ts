@@ -60,7 +60,7 @@ function holdProblem({ hold }: VolumeView): ProblemDetails | undefined {
   return {
     kind: "volume_on_hold",
     severity: "error",
-    summary: "is not given to new tasks",
+    summary: "cannot be used by new tasks",
     reason: hold.reason,
     remedy: `${hold.hint.charAt(0).toUpperCase()}${hold.hint.slice(1)}.`,
   };
@@ -97,7 +97,7 @@ function removedNodeProblem(volume: VolumeView, ageMsOf: AgeOf): ProblemDetails 
     severity: "warning",
     summary: "has data on a removed node",
     reason: `its data is on ${nodes.join(", ")}, which ${nodes.length === 1 ? "was" : "were"} removed`,
-    remedy: `To use the data, add the host again with davit node add. If it is gone for good, ${recoveryAdvice(volume, ageMsOf)}.`,
+    remedy: `To use the data, add the host again with davit node add. If the host is gone for good, ${recoveryAdvice(volume, ageMsOf)}.`,
     nodes,
   };
 }

@@ -76,7 +76,7 @@ type Messages = {
   exec: { request: { taskId: string; query: ExecQuery }; frames: true };
   /** Starts the already created container of a `davit run` task, and stops it when the connection closes. */
   attach: { request: { taskId: string; query: Pick<ExecQuery, "cols" | "rows"> }; frames: true };
-  /** Opens a TCP connection to the task's container. */
+  /** Opens a TCP connection to the task's container, on the port given in the query. */
   connect: { request: { taskId: string; query: { readonly port: string } }; frames: true };
   /** The agent's debug state. It is only for humans to read, so it has no fixed fields. */
   state: { request: object; json: object };

@@ -112,8 +112,8 @@ export type BackupOperations = {
   [Name in ResticOperation]: { request: ResticRequest<ResticInput<Name>>; result: ResticResult<Name> };
 } & {
   /**
-   * For a repository on another node, `draftRepository` and then `storeRepository` are used instead of
-   * `initRepository`.
+   * For a repository on another node, two operations replace `initRepository`: `draftRepository` returns the files of
+   * an empty repository, and `storeRepository` then writes them to `path`.
    */
   draftRepository: { request: ResticRequest<ResticInput<"initRepository">>; result: EmptyRepository };
   storeRepository: { request: { readonly path: string; readonly files: EmptyRepository }; result: null };

@@ -45,7 +45,7 @@ export class ExecFrameDecoder {
       if (length > MAX_PAYLOAD_BYTES)
         throw new DavitError(
           "too_large",
-          `read exec stream: a frame of ${length} bytes is larger than ${MAX_PAYLOAD_BYTES}`,
+          `cannot read exec stream: a frame of ${length} bytes is larger than ${MAX_PAYLOAD_BYTES}`,
         );
       const end = offset + HEADER_BYTES + length;
       if (end > bytes.length) break;

@@ -93,7 +93,7 @@ export type StoredStatePart = {
 
 /**
  * The coordinator's reply to `challenge`. `token` is a JWT with aud = node ID, scope agent:work, and the claims epoch,
- * epochNonce and challenge.
+ * epochNonce and challenge. `chain` lists the coordinator's epochs, one per coordinator start.
  */
 export type OpenFrame = {
   readonly type: "open";

@@ -64,7 +64,7 @@ export async function* validateTarStream(
   if (isFirstBlock && readBytes > 0) throw notTarError(action, Buffer.concat(buffered));
   const reason = isFirstBlock ? "the input is empty" : "the tar archive is cut off: its end is missing";
   throw new DavitError("invalid_input", `${action}: ${reason}`, {
-    hint: "see why the program that writes the archive ended, then run the command again",
+    hint: "find out why the program that writes the archive stopped early, then run the command again",
   });
 }
 

@@ -18,7 +18,10 @@ export type StoredVolume = {
 
 export type ListVolumesResponse = { readonly volumes: readonly StoredVolume[] };
 
-/** The role that the coordinator gives to the data of a volume on a node. */
+/**
+ * The role that the coordinator gives to the data of a volume on a node: the current data ("primary"), a copy of it
+ * ("replica"), or outdated data ("stale").
+ */
 export type RoleAssignment =
   | { readonly role: "primary"; readonly lineage?: Lineage }
   /** Only for a replica that has no history, because davit 0.2.0 made it. */

@@ -51,7 +51,8 @@ export type SendStep =
   | ({ readonly kind: "update" } & Pick<Changes, "holeBytes" | "space">);
 
 /**
- * The containers that `pauseUsers` has paused, and a systemd timer that resumes them if `resumeUsers` is never called.
+ * The containers that use the volumes (their "users") and that `pauseUsers` has paused. `timer` is a systemd timer that
+ * resumes them if `resumeUsers` is never called.
  */
 export type Pause = { readonly containerIds: readonly string[]; readonly timer: string };
 

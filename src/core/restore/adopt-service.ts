@@ -164,7 +164,7 @@ function untagOlderImages(draft: AdoptionDraft, { name, stack, template }: Servi
     if (older.isCurrent && (older.stack ?? stack) === stack && isReferenceOf(image, older.name))
       draft.apply({ op: "put", kind: "image", record: { ...older, isCurrent: false } });
   draft.addNote(
-    `${name} runs the image ${shortReference(image)}, which was pushed after the backup was made. Deployments keep it. To store it on the coordinator, push or build it again`,
+    `${name} runs the image ${shortReference(image)}, which was pushed after the backup was made. Deployments keep using that image. To store it on the coordinator, push or build it again`,
   );
 }
 

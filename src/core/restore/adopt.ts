@@ -174,5 +174,5 @@ function reportNodeChanges(draft: AdoptionDraft, routes: readonly RoutesSection[
   const meshNodeIds = new Set<string>(nodes.map(({ nodeId }) => nodeId));
   for (const { id, name } of knownNodes.values())
     if (!meshNodeIds.has(id))
-      draft.addNote(`${name} was removed after the backup was made: davit node rm --force ${name}`);
+      draft.addNote(`${name} was removed after the backup was made. Remove it again: davit node rm --force ${name}`);
 }

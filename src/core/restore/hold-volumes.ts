@@ -36,7 +36,7 @@ export function holdVolumes(backup: State, reports: NodeReports, adoption: Adopt
     );
   if (silentNodes.length > 0 && state.volume.size > 0)
     notes.push(
-      `no new task gets a volume until ${silentNodes.map(({ name }) => name).join(", ")} ${silentNodes.length === 1 ? "has" : "have"} answered, because newer data may be there. If a node is gone for good: davit node confirm-dead NODE`,
+      `no new task may use a volume until ${silentNodes.map(({ name }) => name).join(", ")} ${silentNodes.length === 1 ? "has" : "have"} answered, because newer data may be there. If a node is gone for good: davit node confirm-dead NODE`,
     );
   return { changes: [...adoption.changes, ...changes], notes };
 }

@@ -10,7 +10,7 @@ import type { State } from "../model/world.ts";
  */
 export type ClusterData = { readonly state: State; readonly chain: EpochChain; readonly revision: number };
 
-const FORCE_HINT = "to replace it, use --force: davit keeps the old files beside the new ones";
+const FORCE_HINT = "to replace the existing data, use --force: davit keeps the old files beside the new ones";
 
 /**
  * Returns the error that refuses the restore, or undefined if nothing would be lost: the existing data is an empty
@@ -32,7 +32,7 @@ export function overwriteError(dataDir: string, existing: ClusterData, backup: C
     (existing.chain.at(-1)?.epoch ?? 0) > (backup.chain.at(-1)?.epoch ?? 0) || existing.revision > backup.revision;
   if (!isNewer) return undefined;
   return new DavitError("out_of_sequence", `cannot restore: the data in ${dataDir} is newer than the backup`, {
-    hint: `start the coordinator with it, or ${FORCE_HINT}`,
+    hint: `start the coordinator with the existing data, or ${FORCE_HINT}`,
   });
 }
 

@@ -15,8 +15,8 @@ export function ingressSectionKey(serviceId: string): string {
 }
 
 /**
- * Returns the name of a certificate's section. The section contains a private key, so the name starts with "secret/"
- * and nodes do not save it with the other routes.
+ * Returns the key of a certificate's section. The section contains a private key, so the section's key starts with
+ * "secret/" and nodes do not save the section with the other routes.
  */
 export function certificateSectionKey(name: string): string {
   return `secret/certificate/${name}`;

@@ -136,7 +136,7 @@ function applyChoice(
   }
   const nodes = choice.kind === "missing" ? choice.nodes : choice.nodeIds.map((id) => nodeName(state, id)).sort();
   if (pin.conflict?.kind !== choice.kind) {
-    const message = `volume ${volume.name} waits, because davit cannot tell which copy of its data is the newest: see davit status`;
+    const message = `volume ${volume.name} is blocked, because davit cannot tell which copy of its data is the newest: see davit status`;
     changeSet.event({ type: "volume.conflict", subject, message });
   }
   return { ...pin, conflict: { kind: choice.kind, nodes, lineages } };

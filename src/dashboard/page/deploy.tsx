@@ -186,7 +186,7 @@ async function sendUpload(upload: Upload): Promise<DeployView> {
 function checkSize(size: number): void {
   if (size > MAX_UPLOAD_BYTES)
     throw new Error(
-      `the files have ${formatBytes(size)}, and the limit is ${formatBytes(MAX_UPLOAD_BYTES)}: put large files into the image`,
+      `the files total ${formatBytes(size)}, and the limit is ${formatBytes(MAX_UPLOAD_BYTES)}: put large files into the image`,
     );
 }
 

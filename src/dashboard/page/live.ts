@@ -72,7 +72,7 @@ async function watch(): Promise<void> {
   versionStore.set(await callApi("GET /v1/version", {}));
   let cluster: Cluster | undefined;
   await follow("GET /v1/watch", {}, (events, skippedCount) => {
-    if (skippedCount > 0) throw new Error("this tab has missed changes");
+    if (skippedCount > 0) throw new Error("this browser tab has missed some updates");
     for (const { event, data } of events) {
       if (event === "state") cluster = applyWatchState(cluster, data as WatchState);
       if (event !== "usage") continue;

@@ -122,7 +122,7 @@ function confirmDead({ id: ref, name }: NodeView): Change {
     verb: "Confirm dead",
     subject: name,
     effect:
-      "davit stops waiting for this node and replaces its tasks. Make sure that the host is off: otherwise they run twice.",
+      "davit stops waiting for this node and replaces its tasks. Make sure that the host is off: otherwise the tasks run twice.",
     run: () => callApi("POST /v1/nodes/{ref}/confirm-dead", { ref }),
   };
 }

@@ -136,7 +136,7 @@ export function maintenance({ id: ref, name }: ServiceView, on: boolean): Change
     verb: on ? "Show maintenance page" : "End maintenance",
     subject: name,
     effect: on
-      ? "Visitors of its host names get the maintenance page. Its tasks keep running."
+      ? "Visitors to the service's host names get the maintenance page. The tasks keep running."
       : "Visitors reach the service again.",
     run: () => callApi("POST /v1/services/{ref}/maintenance", { ref, body: { on } }),
   };
@@ -148,7 +148,10 @@ type DetailProps = {
   readonly renderDetail: (detail: ServiceDetailView) => VNode;
 };
 
-/** Loads a service's details, including its specifications, and reloads them when `index` changes. */
+/**
+ * Loads a service's details, including its specifications, and reloads them when `index` (the service's revision
+ * number) changes.
+ */
 export function WithDetail({ id, index, renderDetail: show }: DetailProps): VNode {
   const { value, failure } = useQuery("GET /v1/services/{ref}", { ref: id }, index);
   return value === undefined ? <LoadingOrFailure failure={failure} description="the settings" /> : show(value);

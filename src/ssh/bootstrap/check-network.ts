@@ -68,7 +68,7 @@ function checkPublishedPorts(facts: HostFacts, { published }: PreflightContext):
         where: "ports",
         isBlocking: true,
         message: `a program on the host uses port ${port}/${protocol}, which ${service} publishes on every node`,
-        hint: `see what it is (ss -${protocol === "tcp" ? "lntp" : "lnup"} 'sport = :${port}') and stop or move it, or publish another port of ${service}: once the host has joined, connections to the port go to ${service}`,
+        hint: `find the program (ss -${protocol === "tcp" ? "lntp" : "lnup"} 'sport = :${port}') and stop or move it, or publish another port of ${service}: once the host has joined, connections to the port go to ${service}`,
       },
     ];
   });
@@ -81,7 +81,7 @@ function checkEndpoint({ host }: PreflightContext): readonly Finding[] {
       where: "mesh",
       isBlocking: true,
       message: `${host} is an IPv6 address, but nodes connect to each other with IPv4`,
-      hint: "use the host's IPv4 address or a name that has one, or set one with --endpoint",
+      hint: "use the host's IPv4 address or a name that resolves to it, or set the address with --endpoint",
     },
   ];
 }

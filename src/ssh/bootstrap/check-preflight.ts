@@ -78,8 +78,7 @@ function checkSystem(facts: HostFacts): readonly Finding[] {
     almalinux: major >= 9,
   };
   if (supported[id] === true) return [];
-  const supportedList =
-    "supported are Debian from 12, Ubuntu from 22.04, Fedora from 40, Rocky Linux and AlmaLinux from 9";
+  const supportedList = "davit supports Debian 12+, Ubuntu 22.04+, Fedora 40+, Rocky Linux 9+ and AlmaLinux 9+";
   const reason = supported[id] === false ? `${name} is too old` : `${name} is not supported`;
   return blocker("operating system", reason, supported[id] === false ? `upgrade it: ${supportedList}` : supportedList);
 }
@@ -98,7 +97,7 @@ function checkProcessor({ cpuFlags }: HostFacts): readonly Finding[] {
   return blocker(
     "processor",
     "the processor has no SSE4.2, which davit needs",
-    "in a virtual machine, change the CPU type from kvm64 or qemu64 to host or x86-64-v2, then start it again",
+    "in a virtual machine, change the CPU type from 'kvm64' or 'qemu64' to 'host' or 'x86-64-v2', then start the machine again",
   );
 }
 
@@ -106,7 +105,7 @@ function checkSelinux({ isSelinuxEnforcing }: HostFacts): readonly Finding[] {
   if (!isSelinuxEnforcing) return [];
   return warning(
     "selinux",
-    "SELinux is enforcing, and davit has not been tested with it. Its agent and its HAProxy run unconfined",
+    "SELinux is enforcing, and davit has not been tested with it. davit's agent and HAProxy run unconfined",
     "if something fails, look for denials with ausearch -m avc",
   );
 }
@@ -278,7 +277,7 @@ function checkPackageManager(facts: HostFacts): readonly Finding[] {
 
 function checkLogin(facts: HostFacts): readonly Finding[] {
   const { sshd } = facts;
-  const reloadHint = "then reload it (systemctl reload ssh)";
+  const reloadHint = "then reload the SSH server (systemctl reload ssh)";
   const findings: Finding[] = [];
   const valuesOf = (name: string): readonly string[] => (sshd[name] ?? []).filter((word) => word !== "none");
   if (valuesOf("allowusers").length > 0 && !valuesOf("allowusers").some((pattern) => matchesUser(pattern))) {
@@ -347,7 +346,7 @@ function checkForwarding(facts: HostFacts): readonly Finding[] {
     findings.push(
       ...warning(
         "sshd",
-        "the SSH server does not allow forwarding to sockets: only 8 logs and commands can be open at once",
+        "the SSH server does not allow forwarding to sockets: only 8 log streams and commands can be open at once",
         "set AllowStreamLocalForwarding to yes (or local) to remove this limit",
       ),
     );

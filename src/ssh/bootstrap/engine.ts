@@ -95,7 +95,7 @@ async function install(
     result.stdout.split("\n").findLast((line) => /^(E:|dpkg: error|Error:|davit:)/.test(line)) ??
     lastLine(result.stdout.trim() === "" ? result.stderr : result.stdout);
   throw new DavitError("bootstrap_failed", `cannot install ${plan.packages.join(", ")} on ${shell.target}: ${reason}`, {
-    hint: `run this on the host to see more: ${quoteArgv(installArgv(plan))}. Solve the problem, then run the same command again`,
+    hint: `run this on the host to see more: ${quoteArgv(installArgv(plan))}. Solve the problem, then run the davit command again`,
   });
 }
 

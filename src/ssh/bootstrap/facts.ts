@@ -142,8 +142,9 @@ export function parseFacts(output: string): HostFacts {
 }
 
 /**
- * Parses the sections that describe an existing davit installation. The section "driven" is non-empty while a
- * coordinator is connected.
+ * Parses the sections that describe an existing davit installation. The fields `node`, `issuers` and `unit` hold the
+ * text of the agent's files: its node identity, the token issuer's keys and its systemd unit. The section "driven" is
+ * non-empty while a coordinator is connected.
  */
 function parseInstalled(
   text: (name: string) => string,

@@ -22,7 +22,7 @@ export async function ensureFirewall(
     throw new DavitError(
       "bootstrap_failed",
       `cannot open ${plan.firewall} on ${shell.target}: ${quoteArgv(argv)}: ${lastLine(result.stderr || result.stdout)}`,
-      { hint: "run this command on the host to see more, solve the problem, then run the same command again" },
+      { hint: "run the firewall command on the host to see more, solve the problem, then run the davit command again" },
     );
   }
   return { value: undefined, message: `opened in ${plan.firewall}: ${plan.description}` };

@@ -217,7 +217,7 @@ async function confirmClone({ connected, request }: JoinInput, facts: HostFacts)
   if (node !== undefined && (await connected?.isAlive(node.nodeId)) === true) return;
   throw new DavitError(
     "unavailable",
-    `cannot tell whether ${request.host} is a node or its clone: the node has just disconnected`,
+    `cannot tell whether ${request.host} is an existing node or a clone of it: the node has just disconnected`,
     {
       hint: "nothing was changed; run the same command again",
     },

@@ -37,7 +37,7 @@ export function planTools(facts: HostFacts): ToolPlan {
     return {
       kind: "impossible",
       message: `${missingTools.map(({ program }) => program).join(", ")} missing, and the host has neither apt nor dnf to install it with`,
-      hint: "install it yourself, then run the same command again",
+      hint: "install the missing programs yourself, then run the same command again",
     };
   const unpackagedTool = missingTools.find((tool) => tool[packager] === "");
   if (unpackagedTool !== undefined)

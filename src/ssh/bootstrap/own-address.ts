@@ -22,7 +22,10 @@ export async function chooseOwnAddress(
     return { value: { host: loopbackHost }, message };
   }
   if (await answersAt(address))
-    return { value: { host: address }, message: `davit uses the host's own address ${address} for ${loopbackHost}` };
+    return {
+      value: { host: address },
+      message: `davit uses the host's own address ${address} instead of ${loopbackHost}`,
+    };
   return {
     value: { host: loopbackHost, meshHost: address },
     message: `other nodes reach the host at ${address}. SSH does not answer there, so the coordinator uses ${loopbackHost}`,

@@ -200,7 +200,7 @@ describe("applying a network view", () => {
     const { node } = viewWith();
     await expect(
       part.apply({ ...viewWith(), node: { ...node, nodeId: "other" as typeof node.nodeId } }),
-    ).rejects.toThrow("routes do not have n1 yet");
+    ).rejects.toThrow("routes do not include node n1 yet");
     await part.apply(viewWith("10.210.1.10"));
     expect(host.isThere).toBe(true);
   });
@@ -407,13 +407,16 @@ describe("the forward chain of the host's own firewall", () => {
     ["drop", ['iifname != "eth0" accept'], false],
     ["drop", ["ip saddr 10.0.0.0/8 accept"], false],
     ["drop", ["counter packets 0 bytes 0 jump DOCKER-USER"], false],
-  ])("with the policy %s and the rules %j, the chain is reported: %s", async (policy, rules, isReported) => {
-    host.forwardChain = chain(policy, ...rules);
-    await part.apply(viewOf([]));
-    expect(part.failure?.includes("'inet filter forward' drops") ?? false).toBe(isReported);
-  });
+  ])(
+    "a host firewall chain's policy and rules decide whether davit reports the chain (policy: %s, rules: %j, reported: %s)",
+    async (policy, rules, isReported) => {
+      host.forwardChain = chain(policy, ...rules);
+      await part.apply(viewOf([]));
+      expect(part.failure?.includes("'inet filter forward' drops") ?? false).toBe(isReported);
+    },
+  );
 
-  test("a chain that is added later is reported, until it accepts davit's interfaces", async () => {
+  test("davit reports a host firewall chain that is added later, until that chain accepts traffic on davit's interfaces", async () => {
     await part.apply(viewOf([]));
     host.forwardChain = chain("drop");
     await clock.advance(30_000);
@@ -424,7 +427,7 @@ describe("the forward chain of the host's own firewall", () => {
     expect(part.failure).toBeUndefined();
   });
 
-  test("only chains that filter forwarded IPv4 packets are checked", () => {
+  test("davit checks a host firewall chain only if the chain filters forwarded IPv4 packets", () => {
     const others = [chain("drop").replace("inet", "ip6"), chain("drop").replaceAll("forward", "input")];
     expect(parseForwardChains([...others, chain("drop")].join(""))).toEqual(["inet filter forward"]);
   });

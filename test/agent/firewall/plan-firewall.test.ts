@@ -55,7 +55,7 @@ describe("the nftables table", () => {
     const view = viewOf([web]);
     const others = view.mesh.nodes.filter((node) => node.name !== "n1");
     expect(() => planFirewall({ ...view, mesh: { ...view.mesh, nodes: others } }, FACTS)).toThrow(
-      "routes do not have n1 yet",
+      "routes do not include node n1 yet",
     );
   });
 });

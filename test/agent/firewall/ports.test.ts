@@ -152,7 +152,7 @@ describe("anti-spoofing failures", () => {
     host.attach(SECOND);
     await guard.reconcile();
     await guard.reconcile();
-    const trouble = "cannot stop containers from using the addresses of others: the engine does not answer";
+    const trouble = "cannot stop containers from using each other's addresses: the engine does not answer";
     expect([guard.error, warnings, host.loads.length]).toEqual([trouble, [trouble], 1]);
     host.isEngineAway = false;
     await guard.reconcile();

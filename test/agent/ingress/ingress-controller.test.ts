@@ -254,11 +254,13 @@ describe("ingress failures", () => {
     const next = { routes: [route("a.test"), route("sticky.test", { sticky: true })] };
     await part.apply(view({ web: { ...next, endpoints: [endpoint("10.210.1.3")] } }));
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.3:8080"]);
-    expect(part.error).toContain("route sticky.test/ is left out: the proxy says: [ALERT]    (1) : out of something");
+    expect(part.error).toContain(
+      "route sticky.test/ is left out because the proxy rejected the latest changes: [ALERT]    (1) : out of something",
+    );
     proxy.refuses = () => "[ALERT]    (1) : out of something\n";
     const other = newController();
     await other.apply(view({ web: { routes: [route("a.test")] } }));
-    expect(other.error).toContain("check the ingress proxy's settings");
+    expect(other.error).toContain("the ingress proxy rejected its configuration");
     expect(proxy.serversOf("a.test/")).toEqual([]);
   });
 

@@ -34,29 +34,29 @@ test.each([
   ["a new address", NEW_ADDRESS],
   ["a new network card and a new address", { mac: NEW_HARDWARE.mac, ...NEW_ADDRESS }],
   ["new hardware at its old address", NEW_HARDWARE],
-])("a node with %s joins the mesh without the coordinator", async (_, changes) => {
+])("a node with %s joins the mesh network without waiting for the coordinator", async (_, changes) => {
   expect(await (await joinedNode())(changes)).toBe(true);
 });
 
-test("a copy on another machine with another address stays out of the mesh, even with the same MAC address", async () => {
+test("a node's clone on another machine with a different address stays out of the mesh, even if it has the same MAC address", async () => {
   const joinsMesh = await joinedNode();
   expect(await joinsMesh({ ...NEW_HARDWARE, ...NEW_ADDRESS })).toBe(false);
   expect(await joinsMesh({ firmwareId: "uuid-2", ...NEW_ADDRESS })).toBe(false);
 });
 
-test("without a firmware ID, the MAC address tells a clone from a node with a new address", async () => {
+test("on a machine without a firmware ID, the agent uses the MAC address to distinguish a clone from a node whose address has changed", async () => {
   const joinsMesh = await joinedNode({ firmwareId: undefined });
   expect(await joinsMesh(NEW_ADDRESS)).toBe(true);
   expect(await joinsMesh({ mac: NEW_HARDWARE.mac, ...NEW_ADDRESS })).toBe(false);
 });
 
-test("a clone that first boots with the node's address leaves the mesh when it gets its own", async () => {
+test("a node's clone that first boots with the original's address leaves the mesh once the clone gets its own address", async () => {
   const joinsMesh = await joinedNode();
   await joinsMesh(NEW_HARDWARE);
   expect(await joinsMesh({ ...NEW_HARDWARE, ...NEW_ADDRESS })).toBe(false);
 });
 
-test("once the coordinator has connected to another machine, that machine is the node", async () => {
+test("once the coordinator has connected to a node's agent on a different machine, that machine counts as the node and not as a clone", async () => {
   const joinsMesh = await joinedNode();
   expect(await joinsMesh({ ...NEW_HARDWARE, ...NEW_ADDRESS }, true)).toBe(true);
   expect(await joinsMesh({ ...NEW_HARDWARE, ...NEW_ADDRESS })).toBe(true);

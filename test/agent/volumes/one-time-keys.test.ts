@@ -7,6 +7,6 @@ test.each([
   ["port 22\nauthorizedkeysfile .ssh/authorized_keys\n", ["/var/lib/davit-ssh/.ssh/authorized_keys"]],
   ["AuthorizedKeysFile /etc/ssh/keys/%u %h/keys\n", ["/etc/ssh/keys/davit", "/var/lib/davit-ssh/keys"]],
   ["", ["/var/lib/davit-ssh/.ssh/authorized_keys"]],
-])("the settings %j of sshd name the key files %j", (settings, files) => {
+])("from the sshd settings %j, davit determines that the key files are %j", (settings, files) => {
   expect(keysFilesOf(settings)).toEqual(files);
 });

@@ -92,7 +92,7 @@ function fill(): void {
 }
 
 describe.each(Object.entries(CHANGES))("when %s", (_name, change) => {
-  test("the last pass of a move makes the copy equal", async () => {
+  test("the last pass of a volume move makes the copy identical to the source", async () => {
     fill();
     await copy();
     expect(contentsOf(to, INCOMING)).toBe(contentsOf(from, DATA));
@@ -101,7 +101,7 @@ describe.each(Object.entries(CHANGES))("when %s", (_name, change) => {
     expect(contentsOf(to, INCOMING)).toBe(contentsOf(from, DATA));
   });
 
-  test("the next replica is equal, and the complete replica stays as it was", async () => {
+  test("syncing a volume replica builds a new copy identical to the source, and leaves the previous complete replica unchanged", async () => {
     fill();
     await sync();
     activateReplica();
@@ -113,7 +113,7 @@ describe.each(Object.entries(CHANGES))("when %s", (_name, change) => {
 });
 
 describe("a copy", () => {
-  test("keeps holes, and hard links also after one name's folder was renamed", async () => {
+  test("a volume transfer preserves holes in sparse files, and preserves hard links even after the folder of one link was renamed", async () => {
     write("truncate -s 50M sparse; echo end >> sparse; ln small a/same");
     await copy();
     write("mv a b");
@@ -122,7 +122,7 @@ describe("a copy", () => {
     expect(Number(to.sh(`stat -c %b ${INCOMING}/sparse`))).toBeLessThan(100);
   });
 
-  test("sends only the changed part of a large file, and nothing if no file has changed", async () => {
+  test("a volume transfer sends only the changed part of a large file, and nothing if no file has changed", async () => {
     write("head -c 20000000 /dev/urandom > big");
     await sync();
     activateReplica();
@@ -135,13 +135,13 @@ describe("a copy", () => {
     expect(contentsOf(to, COPYING)).toBe(contentsOf(from, DATA));
   });
 
-  test("of an empty volume exists, and has the mode of the volume's folder", async () => {
+  test("the copy of an empty volume is created, and has the same permissions as the volume's folder", async () => {
     write("rm -r a small; chmod 750 .");
     await sync();
     expect(contentsOf(to, COPYING)).toBe(contentsOf(from, DATA));
   });
 
-  test("repairs a replica from which a file was deleted", async () => {
+  test("a volume transfer repairs a replica from which a file was deleted", async () => {
     await sync();
     activateReplica();
     to.sh(`rm ${DATA}/small`);
@@ -149,7 +149,7 @@ describe("a copy", () => {
     expect(contentsOf(to, COPYING)).toBe(contentsOf(from, DATA));
   });
 
-  test("fails if a file cannot be read, and the next attempt sends that file", async () => {
+  test("a volume transfer fails if a file cannot be read, and the next attempt sends that file", async () => {
     const repair = failReads();
     await expect(copy()).rejects.toThrow(/read errors mapping .*a\/large/);
     repair();
@@ -157,7 +157,7 @@ describe("a copy", () => {
     expect(contentsOf(to, INCOMING)).toBe(contentsOf(from, DATA));
   });
 
-  test("accepts a file that vanishes while the services run, but not in the last pass", async () => {
+  test("a volume transfer tolerates a file that vanishes while the services are running, but not one that vanishes in the last pass", async () => {
     from.beforeOperation = (name) => void (name === "sendFiles" && write("rm -f brief"));
     write("touch brief");
     await copy();
@@ -165,7 +165,7 @@ describe("a copy", () => {
     await expect(copy(true)).rejects.toThrow("brief");
   });
 
-  test("fails in the last pass if a container still runs, or if the copied data has changed", async () => {
+  test("a volume transfer fails in its last pass if a container is still running, or if the copied data has changed", async () => {
     await copy();
     from.users = [CONTAINER];
     await expect(copy(true)).rejects.toThrow("container db uses volume data");
@@ -178,7 +178,7 @@ describe("a copy", () => {
     expect(contentsOf(to, INCOMING)).toBe(contentsOf(from, DATA));
   });
 
-  test("can leave a node whose disk is full", async () => {
+  test("a volume can be moved off a node whose disk is full", async () => {
     mountDisk(from, "size=1m");
     from.sh(`mkdir -p ${DATA}; cat /dev/urandom > ${DATA}/all 2>/dev/null || true`);
     await copy();
@@ -191,25 +191,31 @@ describe("a move is refused", () => {
   test.each([
     ["size=64k", "the data needs 1"],
     ["nr_inodes=103", "the data needs 4 inodes"],
-  ])("if the target disk has %s, and so is a replica sync, which leaves nothing behind", async (options, reason) => {
-    mountDisk(to, options);
-    await expect(checkMove()).rejects.toThrow(`cannot move volume data to n2: n2: not enough disk space: ${reason}`);
-    await expect(sync()).rejects.toMatchObject({ code: "conflict", kind: "no_space" });
-    expect(to.sh("ls volumes")).toBe("");
-  });
+  ])(
+    "a volume move is refused if the target disk has %s, and so is a replica sync, which leaves nothing behind",
+    async (options, reason) => {
+      mountDisk(to, options);
+      await expect(checkMove()).rejects.toThrow(`cannot move volume data to n2: n2: not enough disk space: ${reason}`);
+      await expect(sync()).rejects.toMatchObject({ code: "conflict", kind: "no_space" });
+      expect(to.sh("ls volumes")).toBe("");
+    },
+  );
 
   test.each([
     ["900k", "no_space_for_both"],
     ["1k", "no_space"],
-  ])("if the target has no space and an old copy of %s, with the error kind %s", async (size, kind) => {
-    mountDisk(to, "size=1m");
-    to.sh(
-      `mkdir -p ${DATA}; head -c ${size} /dev/zero > ${DATA}/old; cat /dev/zero > volumes/other 2>/dev/null || true`,
-    );
-    await expect(checkMove(true)).rejects.toMatchObject({ code: "conflict", kind });
-  });
+  ])(
+    "a volume move is refused if the target node has no space and holds an old copy of %s (error kind: %s)",
+    async (size, kind) => {
+      mountDisk(to, "size=1m");
+      to.sh(
+        `mkdir -p ${DATA}; head -c ${size} /dev/zero > ${DATA}/old; cat /dev/zero > volumes/other 2>/dev/null || true`,
+      );
+      await expect(checkMove(true)).rejects.toMatchObject({ code: "conflict", kind });
+    },
+  );
 
-  test("if the target has other data under the volume's name", async () => {
+  test("a volume move is refused if the target node has other data under the volume's name", async () => {
     to.sh(`mkdir -p ${DATA}`);
     await checkMove();
     to.sh(`touch ${DATA}/other`);
@@ -217,15 +223,18 @@ describe("a move is refused", () => {
     await checkMove(true);
   });
 
-  test.each([from, to])("if a container that davit does not manage uses the volume (%#)", async (host) => {
-    host.users = [{ ...CONTAINER, labels: { "davit.task": "t" } }];
-    await checkMove();
-    host.users = [CONTAINER];
-    await expect(checkMove()).rejects.toThrow("davit does not manage that container");
-  });
+  test.each([from, to])(
+    "a volume move is refused if the volume is used by a container that davit does not manage (case %#)",
+    async (host) => {
+      host.users = [{ ...CONTAINER, labels: { "davit.task": "t" } }];
+      await checkMove();
+      host.users = [CONTAINER];
+      await expect(checkMove()).rejects.toThrow("davit does not manage that container");
+    },
+  );
 });
 
-test("a copy stops before it fills the disk if the data grows after the check", async () => {
+test("if a volume grows after the check for free space, copying it stops before the disk is full", async () => {
   mountDisk(to, "size=4m");
   from.beforeOperation = (name) => void (name === "sendFiles" && write("head -c 8000000 /dev/urandom > small"));
   await expect(copy()).rejects.toMatchObject({ code: "conflict", kind: "no_space" });
@@ -241,7 +250,7 @@ describe("an export", () => {
     expect([contentsOf(to, INCOMING), to.sh(`stat -c %b ${INCOMING}/sparse`)]).toEqual([contentsOf(from, DATA), "0"]);
   });
 
-  test("fails if a file cannot be read, and both tar and an import reject the partial archive", async () => {
+  test("a volume export fails if a file cannot be read, and both tar and a volume import reject the partial archive", async () => {
     write("head -c 100000 /dev/urandom > 0; cp 0 z");
     // tar would skip the default file, because it looks like one hole. Nobody can open this one for reading.
     failReads("/proc/sys/vm/drop_caches");
@@ -262,16 +271,19 @@ test.each([
   ['rsync: [sender] read errors mapping "/data/a": Input/output error (5)', false],
   ['rsync: [sender] read errors mapping "/data/a": No data available (61)', true],
   ["tar: ./a: file changed as we read it", true],
-])("the message %s is harmless while services run: %s", (line, expected) => {
-  expect([isHarmless(line, false), isHarmless(line, true)]).toEqual([expected, false]);
-});
+])(
+  "davit decides whether a message from copying a volume is harmless while services are running (message: %s, harmless: %s)",
+  (line, expected) => {
+    expect([isHarmless(line, false), isHarmless(line, true)]).toEqual([expected, false]);
+  },
+);
 
 describe("an import", () => {
   test.each([
     ["file", "2750"],
     [".", "711"],
   ])(
-    "of an archive of %s counts the files that it replaces, and gives the top folder the mode %s",
+    "importing an archive of %s into a volume counts the replaced files, and gives the top folder the mode %s",
     async (path, mode) => {
       write("chmod 2750 .");
       const archive = chunksOf(tarOf("chmod 711 .; touch file", path));
@@ -280,7 +292,7 @@ describe("an import", () => {
     },
   );
 
-  test("without space for both changes nothing, unless the user allows deleting the unused previous data", async () => {
+  test("a volume import changes nothing if the old and new data do not both fit, unless the user allows deleting the unused old data", async () => {
     mountDisk(to, "size=60m");
     to.sh(`mkdir -p ${DATA}; head -c 50M /dev/zero > ${DATA}/old; head -c 12M /dev/zero > new; tar -cf new.tar new`);
     const receive = (mayDelete: boolean): Promise<unknown> =>
@@ -297,7 +309,7 @@ describe("an import", () => {
     expect(to.sh(`ls ${DATA}; ls ${INCOMING}`)).toBe("new");
   });
 
-  test("that fails after it has deleted the previous data says so", async () => {
+  test("when a volume import fails after deleting the previous data, the error says that this data was deleted", async () => {
     mountDisk(to, "size=60m");
     to.sh(`mkdir -p ${DATA}; head -c 54M /dev/zero > ${DATA}/old; head -c 20M /dev/zero > new; tar -cf new.tar new`);
     const cutOff = validateTarStream("import", chunksOf(readFileSync(`${to.root}/new.tar`).subarray(0, 16_000_000)));
@@ -305,7 +317,7 @@ describe("an import", () => {
   });
 });
 
-test("a separate replica shares no files with the data that its node already has", async () => {
+test("a separate volume replica shares no files with the data that is already on its node", async () => {
   await sync();
   activateReplica();
   expect(await replicas.sync(from.node, to.node, VOLUME, false, true)).toBe(true);
@@ -316,16 +328,19 @@ test("a separate replica shares no files with the data that its node already has
 
 test.each([
   ["that folder", "$(stat -c %i _data)", "accepted"],
-  ["another folder, as on a clone", "1", "a volume data exists there"],
-])("the check before a move, if the target has data and a history of %s", async (_, inode, expected) => {
-  const file = { clusterId: "c", inode: "%s", legacyTransfer: "", history: { lineage: { supersedes: [] } } };
-  to.sh(
-    `mkdir -p ${DATA}; cd volumes/data; touch _data/x; printf '${JSON.stringify(file)}' ${inode} > davit-history.json`,
-  );
-  expect(await checkMove().then(() => "accepted", String)).toContain(expected);
-});
+  ["another folder, as on a clone", "1", "a volume data exists on the target node"],
+])(
+  "davit checks whether a volume may move to a node that already has data and a history of %s",
+  async (_, inode, expected) => {
+    const file = { clusterId: "c", inode: "%s", legacyTransfer: "", history: { lineage: { supersedes: [] } } };
+    to.sh(
+      `mkdir -p ${DATA}; cd volumes/data; touch _data/x; printf '${JSON.stringify(file)}' ${inode} > davit-history.json`,
+    );
+    expect(await checkMove().then(() => "accepted", String)).toContain(expected);
+  },
+);
 
-test("the programs of a move get a low priority on both nodes, except in the last pass", async () => {
+test("the programs that move a volume run with low priority on both nodes, except in the last pass", async () => {
   const lowPriorityOperations = (): readonly string[] => [from, to].flatMap((host) => [...host.lowPriorityOperations]);
   await copy();
   expect(lowPriorityOperations()).toEqual(expect.arrayContaining(["scanChanges", "sendFiles", "receiveFiles"]));

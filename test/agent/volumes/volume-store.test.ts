@@ -38,7 +38,7 @@ async function copy(node: VolumeNode, writes: readonly string[], source = SOURCE
   return (await node.store.activate({ ...IMPORT, content })).keptAs;
 }
 
-test("an import that is killed after any step loses no data, and completes when it runs again", async () => {
+test("a volume import that is killed after any step loses no data, and completes when it runs again", async () => {
   for (let changes = 0; changes < 10; changes++) {
     const node = newNode();
     node.put("data", ["old"]);
@@ -53,7 +53,7 @@ test("an import that is killed after any step loses no data, and completes when 
   }
 });
 
-test("a replica replaces only an earlier replica of the same data", async () => {
+test("a volume replica can overwrite only an earlier replica of the same data", async () => {
   const node = newNode();
   await copy(node, ["a"]);
   expect(await copy(node, ["b"])).toBeUndefined();
@@ -62,7 +62,7 @@ test("a replica replaces only an earlier replica of the same data", async () => 
   expect(node.allWrites.toSorted()).toEqual(["b", "fresh"]);
 });
 
-test("an empty volume does not delete its full replica", async () => {
+test("syncing an empty volume does not delete a replica that still contains data", async () => {
   const node = newNode();
   await copy(node, ["a"]);
   expect(await copy(node, [])).toBe("data.replaced-op");
@@ -82,7 +82,7 @@ test("a node refuses to overwrite a volume that has newer data, is in use, or wa
   await expect(newNode().store.activate(IMPORT)).rejects.toThrow("not there any more");
 });
 
-test("a task starts on a replica or on stale data only after a new decision", async () => {
+test("a task starts on a volume replica or on stale volume data only after a new decision to use that data", async () => {
   const node = newNode();
   await copy(node, ["a"]);
   await expect(admit(node, FIRST)).rejects.toThrow("only a second copy");
@@ -97,7 +97,7 @@ test("a task starts on a replica or on stale data only after a new decision", as
   expect((await node.store.list())[0]?.history).toMatchObject({ role: "primary", usedAtMs: 1_000 });
 });
 
-test("a task may mount replaced data under its own name", async () => {
+test("a task may mount a volume's replaced data by the name under which that data is kept", async () => {
   const node = newNode();
   node.put("data", ["old"]);
   node.put("staging", ["new"]);
@@ -105,7 +105,7 @@ test("a task may mount replaced data under its own name", async () => {
   await expect(admit(node, undefined, "data.replaced-op")).resolves.toBeUndefined();
 });
 
-test("a history is ignored if it is damaged, or if davit 0.2.0 has replaced the data under it", async () => {
+test("a volume's history is ignored if it is damaged, or if davit 0.2.0 has replaced the data that it describes", async () => {
   const changes = [
     (node: VolumeNode) => node.put("data", ["swapped"]),
     (node: VolumeNode) => node.entries.get("data")?.files.set("davit-transfer", "t1"),
@@ -119,7 +119,7 @@ test("a history is ignored if it is damaged, or if davit 0.2.0 has replaced the 
   }
 });
 
-test("a full disk does not keep a task from its primary data", async () => {
+test("a task can still use its volume's primary data when the disk is full", async () => {
   const node = newNode();
   node.put("data", ["a"]);
   await admit(node, FIRST);
@@ -127,7 +127,7 @@ test("a full disk does not keep a task from its primary data", async () => {
   await expect(admit(node, FIRST)).resolves.toBeUndefined();
 });
 
-test("on a real disk, a data folder keeps its identity when it moves, and never overwrites files", async () => {
+test("on a real disk, moving a volume's data folder preserves the folder's identity and never overwrites files", async () => {
   const root = mkdtempSync(join(tmpdir(), "davit-store-"));
   onTestFinished(() => rmSync(root, { recursive: true }));
   const create = (name: string, files: readonly string[]): EngineVolume => {

@@ -35,7 +35,7 @@ function nodeAt(name: string, host: string, port = 22, fields: Partial<Node> = {
   return { id: asId(name), name, address: { host, port }, hostKey: OLD_KEY, jump: [], ...fields } as Node;
 }
 
-test("the error for a changed host key has the command that accepts it, and only that fingerprint is accepted", async () => {
+test("when a host key changes, the error shows the command to accept the new key, and that command accepts only this key's fingerprint", async () => {
   const host = await startHost();
   const node = nodeAt("n2", host.target.host, host.target.port);
   const fingerprint = fingerprintOf(host.hostKey);
@@ -44,7 +44,7 @@ test("the error for a changed host key has the command that accepts it, and only
   expect(fingerprintOf((await verifyHostKey(links, node, fingerprint)).hostKey)).toBe(fingerprint);
 });
 
-test("if a jump host is down, the error calls it a jump host, and the remedy is about it", async () => {
+test("when a jump host is down, the error identifies it as a jump host and suggests a remedy for that host", async () => {
   const [host, bastion] = [await startHost(), await startHost()];
   const node = nodeAt("n3", host.target.host, host.target.port, { jump: [hopOf(bastion)] });
   closeFakeHosts();
@@ -72,7 +72,7 @@ test("the new key of a jump host is accepted by its fingerprint too", async () =
   );
 });
 
-test("the key is removed from a jump host with the last node behind it, and the user is told if that fails", async () => {
+test("removing the last node behind a jump host also removes the cluster's key from the jump host, and a failure to do so is reported", async () => {
   const bastion = await startHost();
   const [first, second] = ["n1", "n2"].map((name) => nodeAt(name, name, 22, { jump: [hopOf(bastion)] })) as [
     Node,
@@ -93,7 +93,7 @@ test("the key is removed from a jump host with the last node behind it, and the 
   );
 });
 
-test("the forced command on a jump host deletes the cluster's line and no other", () => {
+test("the forced SSH command on a jump host deletes only the line with the cluster's key", () => {
   const home = mkdtempSync(join(tmpdir(), "davit-jump-"));
   const line = jumpKeyLine(clusterKey.publicKey);
   const others = `${OLD_KEY} admin\n${jumpKeyLine(makeKey().publicKey)}\n`;
@@ -107,10 +107,10 @@ test.each([
   [
     "suggested if its SSH server answers there",
     "192.0.2.22",
-    "n2 now sends from 192.0.2.22: davit node update n2 --address 192.0.2.22:2222",
+    "n2 now sends its packets from 192.0.2.22. To use this address, run davit node update n2 --address 192.0.2.22:2222",
   ],
   ["not suggested if it belongs to a router", "203.0.113.1", undefined],
-])("the address that a lost node now sends from is %s", async (_, source, expected) => {
+])("when a lost node sends from a new address, that address is %s", async (_, source, expected) => {
   const clock = new FakeClock();
   const [ready, lost] = [nodeAt("n1", "192.0.2.1"), nodeAt("n2", "192.0.2.2", 2222)];
   const state = emptyState();
@@ -138,7 +138,7 @@ test.each([
   expect(controller.adviceFor(lost)).toBe(expected);
 });
 
-test("the join of a reinstalled host names the node that had its address", () => {
+test("when a reinstalled host joins, davit mentions the node that previously had the host's address", () => {
   const nodes = [nodeAt("n2", "192.0.2.2"), nodeAt("n3", "192.0.2.3"), nodeAt("n3-2", "192.0.2.3")];
   const state = { ...emptyState(), node: new Map(nodes.map((node) => [node.id, node])) };
   expect(describeReplacedNodes(state, asId("n3-2"))).toEqual([expect.stringContaining("davit node rm --force n3")]);

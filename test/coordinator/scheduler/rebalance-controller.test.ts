@@ -96,7 +96,9 @@ describe("a service whose tasks are all on one node", () => {
     expect(await story.advance(3 * MINUTE_MS)).toEqual({ most: 1, fewest: 4 });
     expect(story.places).toEqual(["n1", "n1", "n2", "n3"]);
     expect(story.told).toHaveLength(1);
-    expect(story.told[0]).toContain("all its tasks are on one node, and others have had room for 5 min: web.");
+    expect(story.told[0]).toContain(
+      "all its tasks are on one node, and other nodes have had free capacity for 5 min: web.",
+    );
     await story.advance(30 * MINUTE_MS);
     expect(story.told).toHaveLength(1);
     expectSteadyState(story.world);

@@ -75,7 +75,7 @@ test("an event about a task still names the task and its service after the servi
   ]);
 });
 
-test("while the coordinator's disk is full, users see the reports that it cannot save", async () => {
+test("while the coordinator's disk is full, users still see the agents' reports, although the coordinator cannot save them", async () => {
   const [id, nodeId] = [asId<"task">("t1"), asId<"node">("n1")];
   const state = emptyState();
   state.task.set(id, { id, nodeId, serviceId: asId<"service">("s1"), slot: 1 } as never);

@@ -5,7 +5,7 @@ import { clusterOf } from "../../../src/core/facts/nodes.ts";
 import { IMAGE_VOLUME_PREFIX } from "../../../src/core/model/mounts.ts";
 import { HistoryCluster } from "./history-cluster.ts";
 
-test("a restore records an unknown volume, but not a task's image volume, so that prune cannot delete it", async () => {
+test("a coordinator restore records unknown volumes but skips a task's image volume, so that `volume prune` cannot delete the image volume", async () => {
   const cluster = new HistoryCluster();
   await cluster.write("a");
   const labels = { "davit.cluster": clusterOf(cluster.shop.world.state).id };

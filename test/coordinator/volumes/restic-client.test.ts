@@ -196,7 +196,7 @@ test.each([
   expect(await restic.verify(place)).toMatchObject({ files: 3 });
 });
 
-test("a verification compares files whose names are not UTF-8", async () => {
+test("verifying a backup also compares files whose names are not UTF-8", async () => {
   host.sh(`echo 1 > ${DATA}/$'caf\\xe9'`);
   await backUpLater();
   expect(await restic.verify(place)).toMatchObject({ files: 4 });
@@ -207,7 +207,7 @@ test("a verification compares files whose names are not UTF-8", async () => {
 test.each([
   ["new", place],
   ["old", oldPlace],
-])("on %s agents, a volume that has become empty does not push out its backups", async (_, target) => {
+])("on %s agents, backups of a volume that has become empty do not displace its earlier backups", async (_, target) => {
   await backUp([], target);
   host.sh(`rm -r forgot ${DATA}/*; touch ${DATA}/lock`);
   await expect(backUp([], target)).rejects.toThrow(/the volume is empty.*--force/);
@@ -216,7 +216,7 @@ test.each([
   expect(hasForgotten()).toBe(true);
 });
 
-test("retention removes a stale lock, and warns if a lock stays", async () => {
+test("when removing old backups, davit clears a stale repository lock, and warns if a lock remains", async () => {
   host.sh("touch stale-lock");
   expect([(await backUp()).warnings, hasForgotten()]).toEqual([[], true]);
   host.sh("touch locked");
@@ -225,7 +225,7 @@ test("retention removes a stale lock, and warns if a lock stays", async () => {
   );
 });
 
-test("snapshots have sizes even if restic does not store them", async () => {
+test("backup snapshots are listed with their sizes, even if restic does not store the sizes", async () => {
   await backUp();
   host.sh("rm -r state");
   expect((await restic.snapshots(place, { withSizes: true }))[0]?.bytes).toBeGreaterThan(1_000);
@@ -241,7 +241,7 @@ test("a sparse file that is larger than the disk is restored if restic can keep 
   expect(host.sh("cat restore-args")).toContain("--sparse");
 });
 
-test("a restore without space for both is refused, unless the user allows deleting the unused previous data", async () => {
+test("a volume restore is refused if the old and restored data do not both fit, unless the user allows deleting the unused old data", async () => {
   host.sh(`mv volumes/data .; mount -t tmpfs -o size=10m tmpfs volumes; mv data volumes`);
   onTestFinished(() => void host.sh("umount -l volumes"));
   host.sh(`head -c 6M /dev/zero > ${DATA}/large`);
@@ -258,7 +258,7 @@ test("a restore without space for both is refused, unless the user allows deleti
   expect(host.sh(`ls ${DATA}; ls volumes/davit-incoming-v1/_data`)).toBe("a\nb\nlarge\nlink\ntop");
 });
 
-test("a new repository inside its volume or in memory is refused, and an existing one causes a warning", async () => {
+test("a backup repository inside the backed-up volume or in memory is refused if new, and causes a warning if it already exists", async () => {
   host.sh(`ln -s ${DATA} shortcut`);
   for (const [path, risk] of [
     [`${host.root}/shortcut/backups`, "inside the volume"],
@@ -295,12 +295,12 @@ function backUpWithHooks(before: string, changes: Partial<BackupHooks> = {}, doc
   return restic.backUp(place, { ...OPTIONS, hooks });
 }
 
-test("a `before` command that fails inside a pipe fails the backup, and `after` still runs", async () => {
+test("when a backup's `before` command fails inside a shell pipe, the backup fails, and the `after` command still runs", async () => {
   await expect(backUpWithHooks("ls /no-such-db | gzip >dump")).rejects.toThrow(/before the backup failed.*no-such-db/);
   expect(host.sh("ls repo resumed -d; ls repo")).toBe("repo\nresumed");
 });
 
-test("in a container without pipefail, the result warns of a pipe and shows the error output", async () => {
+test("when a backup hook uses a pipe in a container without pipefail, the backup's result warns about this and shows the error output", async () => {
   const noPipefail = 'case "$*" in *pipefail*) exit 2;; esac';
   const { warnings, notes } = await backUpWithHooks("ls /no-such-db | gzip >dump", {}, noPipefail);
   expect([warnings.join(), notes.join()]).toEqual([
@@ -309,7 +309,7 @@ test("in a container without pipefail, the result warns of a pipe and shows the 
   ]);
 });
 
-test("hooks run only in a container of the named services, and the result says if they did not run", async () => {
+test("backup hooks run only in a container of the named services, and the backup's result says if the hooks did not run", async () => {
   expect((await backUpWithHooks("echo $CONTAINER >ran")).warnings).toEqual([]);
   const { warnings } = await backUpWithHooks("echo $CONTAINER >>ran", { services: ["shop_web"] });
   expect([host.sh("cat ran"), ...warnings]).toEqual([
@@ -360,5 +360,5 @@ test("creating a repository on another node replaces an interrupted attempt, and
   await store("second");
   expect(host.sh("ls far/keys; cat far/config")).toBe("first\nfirst");
   host.sh("rm far/config; touch far/snapshots/one");
-  await expect(store("third")).rejects.toThrow("holds backups, but its file config is missing");
+  await expect(store("third")).rejects.toThrow("holds backups, but its file 'config' is missing");
 });

@@ -188,7 +188,9 @@ function volumeAfterMistake(): Scenario {
 test("a new volume is not backed up to a repository that has backups, until the user agrees", async () => {
   const story = volumeAfterMistake();
   for (let turn = 0; turn < 2; turn++)
-    expect(await story.backUp()).toMatch(/has 1 backup of an earlier data.*restore data --from \/mnt.*--force/);
+    expect(await story.backUp()).toMatch(
+      /has 1 backup of an earlier volume named data.*restore data --from \/mnt.*--force/,
+    );
   expect(story.done).toEqual([]);
   expect(await story.backUp({ force: true })).toBe("");
   expect(story.refusesEmpty).toBe(false);
@@ -198,8 +200,12 @@ test("a new volume is not backed up to a repository that has backups, until the 
 
 test.each([
   ["is backed up once its restore is complete", completeTransfer, /^$/],
-  ["is still not backed up if its restore was cancelled", (id: never) => endTransfer(id, "cancelled"), /earlier data/],
-])("a new volume whose repository has backups %s", async (_, finish, expected) => {
+  [
+    "is still not backed up if its restore was cancelled",
+    (id: never) => endTransfer(id, "cancelled"),
+    /earlier volume named data/,
+  ],
+])("when its backup repository already contains backups, a new volume %s", async (_, finish, expected) => {
   const story = volumeAfterMistake();
   const { shop, worldOf } = story;
   await story.backUp();
@@ -211,7 +217,7 @@ test.each([
   expect(await story.backUp()).toMatch(expected);
 });
 
-test("backups go on without a question in a repository that davit 0.2.0 used, and in one that the user has moved", async () => {
+test("backups continue without asking for confirmation in a repository that davit 0.2.0 used, or that the user has moved", async () => {
   const story = new Scenario([]);
   await story.backUp();
   const { ownRepositories: _own, ...released } = story.record;
@@ -251,16 +257,19 @@ test.each([
   ["Stat: The specified bucket does not exist", false],
   ["Lstat: file does not exist", false],
   ["stat /mnt/data/config: no such file or directory", false],
-])("after a deployment, the repository's answer '%s' is reported: %s", async (reason, isReported) => {
-  const story = new Scenario([]);
-  story.listingError = `Fatal: unable to open config file: ${reason}`;
-  expect(await obstaclesAfterDeployment(story, "/mnt")).toBe(
-    isReported ? `/mnt cannot be read: ${story.listingError}` : "",
-  );
-  expect([story.repositories.size, story.shop.world.state.secret.size]).toEqual([0, 0]);
-});
+])(
+  "after a deployment, the backup repository's answer decides what davit reports (answer: '%s', reported: %s)",
+  async (reason, isReported) => {
+    const story = new Scenario([]);
+    story.listingError = `Fatal: unable to open config file: ${reason}`;
+    expect(await obstaclesAfterDeployment(story, "/mnt")).toBe(
+      isReported ? `/mnt cannot be read: ${story.listingError}` : "",
+    );
+    expect([story.repositories.size, story.shop.world.state.secret.size]).toEqual([0, 0]);
+  },
+);
 
-test("a failed check of a repository ends with new settings, or when a later check succeeds", async () => {
+test("a failed check of a backup repository is cleared when the settings change or a later check succeeds", async () => {
   const story = new Scenario([]);
   story.repositories.add("/good");
   expect(await obstaclesAfterDeployment(story, "/bad")).toContain("/bad cannot be read");
@@ -271,10 +280,10 @@ test("a failed check of a repository ends with new settings, or when a later che
   expect(await obstaclesAfterDeployment(story, "/bad")).toBe("");
 });
 
-test("a new volume over earlier backups is reported soon after its deployment, until the user decides", async () => {
+test("when a new volume's repository contains earlier backups, davit reports this soon after the deployment, until the user decides what to do", async () => {
   const story = volumeAfterMistake();
   story.repositories.add("/mnt");
-  expect(await obstaclesAfterDeployment(story, "/mnt")).toContain("has 1 backup of an earlier data");
+  expect(await obstaclesAfterDeployment(story, "/mnt")).toContain("has 1 backup of an earlier volume named data");
   expect(story.context.events.map(({ type }) => type)).toEqual(["volume.backup_blocked"]);
   await story.backUp({ force: true });
   expect(await obstaclesAfterDeployment(story, "/mnt")).toBe("");

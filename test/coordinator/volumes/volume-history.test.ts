@@ -53,7 +53,7 @@ test.each([undefined, COPY])(
   },
 );
 
-test("after a restore, a volume waits for a node that is down, and is not pruned meanwhile", async () => {
+test("after a coordinator restore, a volume waits for a node that is down, and the volume is not pruned in the meantime", async () => {
   const cluster = await started();
   const backup = cluster.backUp();
   await cluster.move("n2");
@@ -70,7 +70,7 @@ test("after a restore, a volume waits for a node that is down, and is not pruned
   expect(cluster.view().hold).toBeUndefined();
 });
 
-test("after a restore, a volume also waits for a node that the backup lists as dead", async () => {
+test("after a coordinator restore, a volume waits even for a node that the backup lists as dead", async () => {
   const cluster = await started();
   await cluster.run(confirmDead({ ref: "n2", isConnected: false }));
   const backup = cluster.backUp();
@@ -85,7 +85,7 @@ test("after a restore, a volume also waits for a node that the backup lists as d
   expect(problemsOf(cluster).join()).toContain("If no copy is left, run davit volume forget data --node NODE");
 });
 
-test("a node refuses a task on data that a move left behind, whatever the coordinator says", async () => {
+test("a node refuses to run a task on data left behind by a volume move, whatever the coordinator says", async () => {
   const cluster = await started();
   const { lineage } = cluster.shop.pin ?? {};
   await cluster.move("n2");
@@ -93,7 +93,7 @@ test("a node refuses a task on data that a move left behind, whatever the coordi
   await expect(cluster.disk("n1").store.assignRole(request)).rejects.toThrow("the data on n2 has superseded");
 });
 
-test("when two copies were both written, davit shows both, waits, and uses the one that the user chooses", async () => {
+test("when two copies of a volume were both written to, davit shows both, waits, and uses the one that the user chooses", async () => {
   const cluster = await started(COPY);
   const backup = cluster.backUp();
   cluster.setReady("n1", false);
@@ -114,7 +114,7 @@ test("when two copies were both written, davit shows both, waits, and uses the o
   expect(cluster.disk("n2").writesOf("data")).toEqual(["a", "on n2"]);
 });
 
-test("after a promotion, the returning node's data is an old copy that davit never picks, and one command brings it back", async () => {
+test("after a volume replica is promoted, davit never picks the returning node's old copy, but one command puts that copy back in use", async () => {
   const cluster = await started(COPY);
   cluster.setReady("n1", false);
   await promote(cluster);
@@ -135,7 +135,7 @@ test("after a promotion, the returning node's data is an old copy that davit nev
   expect(cluster.disk("n2").writesOf("data")).toEqual(["a", "b"]);
 });
 
-test("a move onto an old copy keeps it, and it can be brought back from another node", async () => {
+test("moving a volume to a node with an old copy keeps that copy, which can be brought back from another node", async () => {
   const cluster = await started();
   await cluster.move("n2");
   await cluster.write("b");
@@ -210,7 +210,7 @@ test("after `volume forget` of a deleted volume, its second copy stays as an old
   expect([cluster.view().oldOn, cluster.disk("n2").writesOf("data")]).toEqual([["n2"], ["a"]]);
 });
 
-test("a volume that was deleted and created again does not push out its second copy", async () => {
+test("when a volume is deleted and created again, its new data does not overwrite the existing second copy", async () => {
   const cluster = await started(COPY);
   cluster.disk("n1").entries.delete("data");
   await cluster.write("fresh");
@@ -230,7 +230,7 @@ test("a second copy that was deleted from its node is noticed, and is not promot
   });
 });
 
-test("the second copy leaves a draining node as soon as another node can take it", async () => {
+test("a volume's second copy moves off a draining node as soon as another node can take the copy", async () => {
   const cluster = await started(COPY);
   const { node } = cluster.shop.world.state;
   for (const one of node.values()) if (one.name === "n2") node.set(one.id, { ...one, availability: "drain" });
@@ -242,7 +242,7 @@ test("the second copy leaves a draining node as soon as another node can take it
   expect(problemsOf(cluster)).toEqual([]);
 });
 
-test("a restored state that does not know a volume finds it, so that a new deployment gets its data", async () => {
+test("a restored coordinator finds a volume that its backup does not list, so a new deployment gets that volume's data", async () => {
   const cluster = await started();
   const backup = copyState(cluster.backUp());
   for (const kind of ["volume", "volumePin", "service", "serviceVersion", "rollout"] as const) backup[kind].clear();
@@ -253,7 +253,7 @@ test("a restored state that does not know a volume finds it, so that a new deplo
   expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
 });
 
-test("a restored state that does not know the node with the newest data waits until it is added again", async () => {
+test("when a restored coordinator does not know the node with a volume's newest data, it waits until that node is added again", async () => {
   const cluster = await started();
   const backup = cluster.backUp();
   cluster.shop.join("n3");
@@ -266,7 +266,7 @@ test("a restored state that does not know the node with the newest data waits un
   expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
 });
 
-test("a host that joined after the backup holds idle volumes until a user chooses their data", async () => {
+test("when a host joined after the coordinator's backup was taken, idle volumes stay on hold until a user chooses which data to use", async () => {
   const cluster = await started();
   const backup = cluster.backUp();
   cluster.setReady("n2", false);
@@ -297,7 +297,7 @@ async function deployBeforeHostRejoins(): Promise<HistoryCluster> {
 }
 
 test.each([0, 2_500])(
-  "a volume that is deployed %i ms before an unknown host with its data rejoins waits, and gets that data",
+  "when a volume is deployed %i ms before an unknown host rejoins with its data, the volume waits and then gets that data",
   async (turnMs) => {
     const cluster = await deployBeforeHostRejoins();
     if (turnMs > 0) await cluster.wait(turnMs);
@@ -321,7 +321,7 @@ test.each([
   expect(cluster.disk("n3").writesOf("data")).toEqual(["a"]);
 });
 
-test("after `upgrade --back`, the data that davit 0.2.0 chose supersedes what the histories say", async () => {
+test("after `upgrade --back`, the volume data that davit 0.2.0 chose takes precedence over the volume's recorded histories", async () => {
   const cluster = await started();
   await cluster.move("n2");
   await cluster.write("b");
@@ -336,7 +336,7 @@ test("after `upgrade --back`, the data that davit 0.2.0 chose supersedes what th
   expect(await cluster.write("c")).toEqual(["a", "under 0.2.0", "c"]);
 });
 
-test("without a restore, a task does not wait for another node that is down", async () => {
+test("unless the coordinator was restored, a task with a volume does not wait for another node that is down", async () => {
   const cluster = await started(COPY);
   cluster.setReady("n2", false);
   cluster.shop.world.state.task.clear();
@@ -344,7 +344,7 @@ test("without a restore, a task does not wait for another node that is down", as
   expect(await cluster.write("b")).toEqual(["a", "b"]);
 });
 
-test("a restore cancels the volume work of the backup, and backups wait while a volume is on hold", async () => {
+test("a coordinator restore cancels the volume operations pending in its backup, and a volume's backups wait while the volume is on hold", async () => {
   const cluster = await started();
   const backup = copyState(cluster.backUp());
   const id = asId<"volume">(cluster.view().id);

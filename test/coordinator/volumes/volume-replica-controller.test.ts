@@ -161,7 +161,7 @@ test("after three failures a replica sync is given up with an event, its partial
   story.stop();
 });
 
-test("an activation that keeps failing is given up after three attempts, unless the source is lost", async () => {
+test("davit gives up activating a volume replica after three failed attempts, unless the source node is lost", async () => {
   const story = new Scenario();
   const { hosts, shop } = story;
   await story.wait(10_000);
@@ -170,7 +170,7 @@ test("an activation that keeps failing is given up after three attempts, unless 
   for (let turn = 0; turn < 50 && story.record?.gaveUpAtMs === undefined; turn++) await story.wait(10_000);
   await story.wait(60_000);
   expect([hosts.refusals, story.record?.snapshotAtMs, story.record?.stagedAtMs]).toEqual([3, snapshotAtMs, undefined]);
-  expect(story.context.events.at(-1)?.message).toContain("is given up until the next sync: refusal 3");
+  expect(story.context.events.at(-1)?.message).toContain("is not retried until the next sync: refusal 3");
   for (let turn = 0; turn < 200 && story.record?.stagedAtMs === undefined; turn++) await story.wait(2_000);
   shop.world.lose(shop.dataNode);
   for (let turn = 0; turn < 6; turn++) await story.wait(10_000);
@@ -180,7 +180,7 @@ test("an activation that keeps failing is given up after three attempts, unless 
   story.stop();
 });
 
-test("a new replica goes to a node with space, also if that node had none at first, and a complete replica keeps its node", async () => {
+test("a new volume replica goes to a node with free space, even one that was full at first, and a complete replica stays where it is", async () => {
   const story = new Scenario();
   const { shop, hosts } = story;
   const third = shop.join("n3");

@@ -15,7 +15,7 @@ const base: TaskStatus = {
 };
 
 describe("merging of task status reports", () => {
-  test("of two task status reports, the later attempt wins, and within one attempt the later state wins", () => {
+  test("when two status reports of a task are merged, the later attempt wins, and within one attempt the later state wins", () => {
     expect(mergeStatus(base, { ...base, attempt: 1, state: "failed" })).toBeUndefined();
     expect(mergeStatus(base, { ...base, state: "starting" })).toBeUndefined();
     expect(mergeStatus(base, { ...base, attempt: 3, state: "preparing" })?.attempt).toBe(3);

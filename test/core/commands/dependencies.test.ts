@@ -96,7 +96,7 @@ describe("depends_on with restart: true", () => {
     expect(await forceCounters(backend)).toEqual({ shop_db: 0, shop_web: 1, shop_worker: 1, shop_other: 0 });
     expect(result.steps.find(({ subject }) => subject.name === "shop_web")).toMatchObject({
       kind: "update",
-      description: "restarted with a service that it depends on",
+      description: "restarted together with a service that it depends on",
       replacesTasks: true,
     });
     await backend.mutate(deployStack(stack("db:2")));

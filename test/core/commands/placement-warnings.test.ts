@@ -53,7 +53,7 @@ describe("placement warnings", () => {
     [
       "of what to spread over",
       { spreadOver: ["node.labels.zon"] },
-      "no node has label zon, so nothing is spread over it; did you mean label zone?",
+      "no node has label zon, so tasks cannot be spread by its values; did you mean label zone?",
     ],
     ["of a platform", { platforms: ["linux/arm64"] }, "no node can run linux/arm64"],
   ] as const)("when a placement rule matches no node, a deploy warns %s", (_, placement, sentence) => {

@@ -55,12 +55,14 @@ describe("depends_on at the first start", () => {
     deploy(world, "web", "web:1", [dependencyOn("db")]);
     world.run(3_000);
     expect(placed(world, "web")).toBe(0);
-    expect(waitReasons(world, "web")).toEqual(Array(2).fill("db comes first: none of its tasks is healthy yet"));
+    expect(waitReasons(world, "web")).toEqual(
+      Array(2).fill("waiting for its dependency db: none of its tasks is healthy yet"),
+    );
     expect(progressView(world.world(), "web", false)).toMatchObject({
       state: "converging",
       done: false,
       ok: true,
-      message: "db comes first: none of its tasks is healthy yet",
+      message: "waiting for its dependency db: none of its tasks is healthy yet",
     });
     expect(world.plan()).toEqual([]);
     world.run(5_000);
@@ -88,12 +90,12 @@ describe("depends_on at the first start", () => {
     world.run(2_000);
     expect(world.tasks("migrate")).toEqual([]);
     expect(progressView(world.world(), "migrate", false).message).toBe(
-      "db comes first: none of its tasks is healthy yet",
+      "waiting for its dependency db: none of its tasks is healthy yet",
     );
-    expect(waitReasons(world, "web")[0]).toBe("migrate comes first: its run has not started yet");
+    expect(waitReasons(world, "web")[0]).toBe("waiting for its dependency migrate: its run has not started yet");
     world.run(3_000);
     expect(placed(world, "migrate")).toBe(1);
-    expect(waitReasons(world, "web")[0]).toBe("migrate comes first: its run 1 is under way");
+    expect(waitReasons(world, "web")[0]).toBe("waiting for its dependency migrate: its run 1 is under way");
     endRun(world, "migrate", "complete");
     world.run(2_000);
     expect(placed(world, "web")).toBe(2);
@@ -109,7 +111,7 @@ describe("depends_on at the first start", () => {
     world.run(2_000);
     expect(progressView(world.world(), "web", false)).toMatchObject({ done: true, ok: false });
     expect(waitReasons(world, "web")[0]).toBe(
-      "migrate comes first: its run 1 failed: migrate.run-1.1 on n1: exit code 1",
+      "waiting for its dependency migrate: its run 1 failed: migrate.run-1.1 on n1: exit code 1",
     );
     deploy(world, "migrate", "m:2", [], job);
     world.run(1_000);
@@ -147,7 +149,7 @@ describe("depends_on at the first start", () => {
     if (first === undefined || second === undefined) expect.fail("init has no tasks");
     world.status(first.id, { state: "complete", exhausted: true, exitCode: 0 });
     world.run(1_000);
-    expect(waitReasons(world, "web")).toEqual(["init comes first: 1 of its 2 tasks have completed"]);
+    expect(waitReasons(world, "web")).toEqual(["waiting for its dependency init: 1 of its 2 tasks have completed"]);
     world.status(second.id, { state: "complete", exhausted: true, exitCode: 0 });
     world.run(3_000);
     expect(placed(world, "web")).toBe(1);
@@ -245,7 +247,9 @@ describe("depends_on after the first start", () => {
     deploy(world, "web", "web:2", [dependencyOn("db")]);
     world.run(5_000);
     expect(images(world, "web")).toEqual(["web:1", "web:1"]);
-    expect(world.state.rollout.get("web")?.message).toBe("db comes first: none of its tasks is healthy yet");
+    expect(world.state.rollout.get("web")?.message).toBe(
+      "waiting for its dependency db: none of its tasks is healthy yet",
+    );
     expect(world.plan()).toEqual([]);
     world.run(20_000);
     expect(images(world, "web")).toEqual(["web:2", "web:2"]);

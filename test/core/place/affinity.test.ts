@@ -154,7 +154,7 @@ describe("scarce nodes of services with anti-affinity", () => {
     world.deploy("db", replicated(1), onSecond, {}, {}, [first]);
     world.run(4_000);
     expect(placesOf(world, "backup")).toEqual(["n1", "n1"]);
-    expect(waitReasons(world, "db")).toEqual(["schema comes first: none of its tasks is healthy yet"]);
+    expect(waitReasons(world, "db")).toEqual(["waiting for its dependency schema: none of its tasks is healthy yet"]);
     world.broken.clear();
     world.run(20_000);
     expect(placesOf(world, "db")).toEqual(["n2"]);
@@ -212,7 +212,7 @@ describe("scarce nodes of services with anti-affinity", () => {
     expect(waitReasons(world, "db")).toHaveLength(1);
     const { moves } = planRebalance(world.world(), world.nowMs);
     expect(moves.map(({ nodeId: to, reason: why }) => [to, why])).toEqual([
-      ["n1", "services without another node: 1 beside it on n2, 0 on n1"],
+      ["n1", "services without another node: 1 on n2 (not counting this task), 0 on n1"],
     ]);
   });
 });

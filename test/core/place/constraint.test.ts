@@ -75,7 +75,7 @@ describe("constraint evaluation", () => {
     ["node.ip == 192.168.0.0/16", false],
     ["node.ip in (192.168.0.0/16, 10.0.0.8/29)", true],
     ["node.ip == 10.0.*", true],
-  ])("the constraint %s evaluates to %s", (text, expected) => {
+  ])("the placement constraint %s evaluates to %s", (text, expected) => {
     expect(isMet(text, labels)).toBe(expected);
   });
 });

@@ -68,7 +68,9 @@ describe("at-most-one tasks", () => {
     const [next] = world.live("db");
     expect(next?.replaces).toBe(first.id);
     expect(nodeOf(next)).not.toBe(nodeOf(first));
-    expect(world.state.task.get(first.id)?.desiredReason).toBe(`${nodeOf(first)} is lost, and its lease is over`);
+    expect(world.state.task.get(first.id)?.desiredReason).toBe(
+      `${nodeOf(first)} is lost, and the task's lease has expired`,
+    );
   });
 
   test("an at-most-one task on a lost node is shut down in a separate commit before its replacement is placed", () => {
@@ -82,7 +84,7 @@ describe("at-most-one tasks", () => {
       stopGeneration: world.routesGeneration + 1,
     });
     expect(next?.nodeId).toBeUndefined();
-    expect(next?.waitReason).toContain("it may run there until its lease is over");
+    expect(next?.waitReason).toContain("the old task may run there until its lease has expired");
     world.routesGeneration += 1;
     world.planUntilIdle();
     expect(nodeOf(world.live("db")[0])).not.toBe("");

@@ -192,8 +192,8 @@ describe("a rebalance", () => {
     const world = crowded();
     const { moves } = rebalanced(world);
     expect(moves.map(({ task, from, to, why }) => [task, from, to, why])).toEqual([
-      ["web.1", "n1", "n2", "tasks of the same version: 3 beside it on n1, 0 on n2"],
-      ["web.2", "n1", "n2", "tasks of the same version: 3 beside it on n1, 0 on n2"],
+      ["web.1", "n1", "n2", "tasks of the same version: 3 on n1 (not counting this task), 0 on n2"],
+      ["web.2", "n1", "n2", "tasks of the same version: 3 on n1 (not counting this task), 0 on n2"],
     ]);
     expect(progressView(world.world(), "web", false)).toMatchObject({
       done: false,

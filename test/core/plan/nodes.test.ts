@@ -61,7 +61,7 @@ describe("coordinator start", () => {
   });
 });
 
-test("a starting task on a node that is lost again and again does not collect replacements there", () => {
+test("when a node is lost repeatedly while a task is starting there, replacement tasks do not pile up on that node", () => {
   const world = new WorldModel();
   world.node("n1");
   world.deploy("web", { kind: "replicated", replicas: 1 }, template());
@@ -257,7 +257,7 @@ describe("a slot whose old version never worked", () => {
 });
 
 describe("a lost node that returns", () => {
-  test("a replacement is removed when the original task turns out to have completed while its node was lost", () => {
+  test("a replacement task is removed if the original task turns out to have completed while the original's node was lost", () => {
     const one = { kind: "replicated", replicas: 1 } as const;
     const world = new WorldModel();
     for (const name of ["n1", "n2"]) world.node(name);

@@ -223,7 +223,7 @@ describe("a coordinator that starts from a backup", () => {
     const { notes } = restored(now, backup);
     expect(notes).toEqual([
       expect.stringMatching(/^n3 .* joined after the backup was made\. Add it again: davit node add root@/),
-      expect.stringMatching(/^n1 was removed after the backup was made: davit node rm --force n1$/),
+      expect.stringMatching(/^n1 was removed after the backup was made. Remove it again: davit node rm --force n1$/),
     ]);
   });
 });
@@ -275,7 +275,7 @@ test("a restored coordinator cancels the deletions of volume data that were pend
   expect(notes).toEqual([expect.stringContaining("the deletion of volume data on n2 is cancelled")]);
 });
 
-test("a preview in a restored backup no longer expires, because the user may have decided to keep it", () => {
+test("after a coordinator restore, a preview stack no longer expires, because the user may have decided to keep that stack", () => {
   const now = clusterOf(2);
   const data = { name: "shop_data", driver: "local", driverOpts: {}, labels: {}, external: false };
   const spec = { ...stackOf("shop", [serviceOf("shop", "web")]), volumes: [data] };
@@ -307,7 +307,7 @@ describe("images after a restore", () => {
     return world;
   }
 
-  test("deploying the same file keeps a stored image that was pushed after the backup", () => {
+  test("after a coordinator restore, redeploying the same Compose file keeps a stored image that was pushed after the backup", () => {
     const now = clusterOf(2);
     const pushAndDeploy = (digit: string): void => {
       const config = { digest: `sha256:${digit.repeat(64)}`, sizeBytes: 1 };
@@ -321,7 +321,7 @@ describe("images after a restore", () => {
     expectRedeployKeepsTasks(now, backup, "own.test/same");
   });
 
-  test("deploying the same file frees a waiting task from the node on which the restore found it", () => {
+  test("after a coordinator restore, redeploying the same Compose file lets a waiting task leave the node where the restore found that task", () => {
     const now = clusterOf(2);
     const backup = copyState(now.state);
     const stack = stackOf("shop", [serviceOf("shop", "web", { replicas: 1 })]);
@@ -334,7 +334,7 @@ describe("images after a restore", () => {
     expect(runningIds(world)).toHaveLength(1);
   });
 
-  test("deploying the same file keeps a digest that was pulled after the backup", () => {
+  test("after a coordinator restore, redeploying the same Compose file keeps an image digest that was pulled after the backup", () => {
     const now = clusterOf(2);
     apply(now, deployStack(specOf("web:1")), "sha256:a");
     const backup = copyState(now.state);
@@ -344,7 +344,7 @@ describe("images after a restore", () => {
   });
 });
 
-test("a service that was removed and deployed again after the backup does not get a second writer on its volume", () => {
+test("when a service was removed and redeployed after the backup, a restored coordinator starts no second task that writes to the service's volume", () => {
   const now = clusterOf(1);
   const deploy = deployStack(stackOf("shop", [serviceOf("shop", "db", { replicas: 1, volume: "shop_data" })]));
   const apply = (command: Command<unknown>): void => {

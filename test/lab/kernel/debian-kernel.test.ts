@@ -70,7 +70,7 @@ test("hosts with Debian's kernel, cgroup v2 and AppArmor join the cluster", asyn
 });
 
 // No container may run on n2 before this test: Docker syncs the whole file system when it creates one.
-test("a power cut that loses the page cache loses no join, no installation and no acknowledged deployment", async () => {
+test("joins, installations and acknowledged deployments all survive a power cut that wipes the page cache", async () => {
   await submit(shop, {
     web: {
       ...serviceOn("n1", "dd if=/dev/zero of=/www/large bs=1M count=1; exec httpd -f -p 8080 -h /www"),
@@ -218,7 +218,7 @@ test("a paused container fails its health check and is replaced", async () => {
   expect(await lab.on("n2", "docker ps --quiet --filter status=paused")).toBe("");
 });
 
-test("20 containers that spin on a host's only core cause no failover", async () => {
+test("no failover occurs when 20 containers keep a host's only CPU core busy", async () => {
   const stack = new LabStack(cluster, "spin");
   // Each task waits until the pipe is opened. Otherwise the first ones would delay the start of the others for minutes.
   await lab.on("n1", "mkfifo /run/go");

@@ -95,7 +95,7 @@ test("a coordinator restored from a backup file on a fresh installation adopts t
   expect(await containers()).toEqual(expect.arrayContaining([...before]));
 });
 
-test("a restore that is killed at any point is finished by the next restore, and no container restarts", async () => {
+test("when a coordinator restore is killed at any point, the next restore finishes it, and no container restarts", async () => {
   const before = await containers();
   const restore = "davit restore /root/davit.tar.gz --yes --force";
   for (const seconds of [0.3, 0.6, 0.9, 1.2, 1.6, 2])

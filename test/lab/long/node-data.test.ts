@@ -123,7 +123,7 @@ test("a clone of a node stays out of the mesh, and `node add` gives it a new ide
   expect(meshKeys[0]).not.toBe(meshKeys[1]);
 });
 
-test("a node with a new host key returns after the command in its message, or after `node add --accept-host-key`", async () => {
+test("a node with a new host key reconnects once the user runs the command shown in its status message, or `node add --accept-host-key`", async () => {
   const { coordinator } = cluster;
   const node = (): Promise<NodeView> => coordinator.get<NodeView>("/v1/nodes/n2");
   async function renewHostKey(): Promise<readonly string[]> {

@@ -91,7 +91,7 @@ test("when the coordinator is killed during a volume backup, no application stay
   expect(await coordinator.json<readonly unknown[]>(["volume", "snapshots", "safe_data"])).toHaveLength(2);
 }, 400_000);
 
-test("the `after` command runs even if the agent is killed during a backup and stays down", async () => {
+test("a backup's `after` command runs even if the agent is killed during the backup and stays down", async () => {
   const kill = "systemctl kill --signal=KILL davit-agent; systemctl stop davit-agent";
   await Promise.all([
     lab.on(home, `until test -e ${DATA}/paused; do sleep 0.02; done; ${kill}`),
@@ -164,7 +164,7 @@ async function startServers(): Promise<void> {
     await cluster.coordinator.must(["secret", "create", name, "-"], { stdin });
 }
 
-test("after a stack is removed by mistake, its new volumes leave the backups on SFTP and S3 servers alone, and both are restored", async () => {
+test("when an accidentally removed stack is redeployed, its backups on SFTP and S3 servers stay untouched, and the data is restored from both", async () => {
   const { coordinator } = cluster;
   await startServers();
   const [sftp, s3] = [`sftp:ann@${lab.ip(other)}:/home/ann`, `s3:http://${lab.ip(other)}:9000/bucket`];

@@ -201,7 +201,7 @@ test("a volume moves without data loss while its service writes to it, and the m
   await stack.remove();
 }, 1_200_000);
 
-test("the one-time SSH key for a copy to or from an agent of 0.2.0 allows one connection to the copy program, and no other command or port forwarding", async () => {
+test("for volume copies involving a 0.2.0 agent, the one-time SSH key allows one connection to the copy program, and no other command or port forwarding", async () => {
   const publicKey = await lab.on("n1", "ssh-keygen -q -t ed25519 -N '' -f /root/once && cat /root/once.pub");
   const ssh = `ssh -F none -i /root/once -o BatchMode=yes -o StrictHostKeyChecking=accept-new davit@${lab.ip("n2")}`;
   const accepted = lab.shell("n2", quoteArgv(acceptArgv(publicKey, ["tr", "a-z", "A-Z"])));

@@ -187,7 +187,7 @@ export class LeaseChecks extends BaseObserver {
 
   #checkLeaseExpiryStop(coordinating: RunningCoordinator, before: Task, task: Task): void {
     const isEnd = before.desired === "running" && task.desired !== "running";
-    if (isEnd && task.nodeId !== undefined && task.desiredReason.endsWith("is lost, and its lease is over"))
+    if (isEnd && task.nodeId !== undefined && task.desiredReason.endsWith("is lost, and the task's lease has expired"))
       this.#checkFailoverDelay(coordinating, task, task.nodeId);
   }
 

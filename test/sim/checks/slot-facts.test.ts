@@ -11,12 +11,15 @@ test.each([
   ["running", "running", false],
   ["starting", "running", false],
   ["rejected", "ready", false],
-])("a stopped task that is %s, whose replacement is %s, has released its resources: %s", (old, next, expected) => {
-  const state = emptyState();
-  const stopped = { id: "old", nodeId: "n1", desired: "shutdown" } as Task;
-  state.task.set("old", stopped);
-  state.task.set("next", { id: "next", nodeId: "n1", desired: "running", replaces: "old" } as Task);
-  state.taskStatus.set("old", { state: old } as TaskStatus);
-  state.taskStatus.set("next", { state: next } as TaskStatus);
-  expect(hasHandedOver(state, stopped)).toBe(expected);
-});
+])(
+  "the simulator decides whether a stopped task has released its resources (task: %s, replacement: %s, released: %s)",
+  (old, next, expected) => {
+    const state = emptyState();
+    const stopped = { id: "old", nodeId: "n1", desired: "shutdown" } as Task;
+    state.task.set("old", stopped);
+    state.task.set("next", { id: "next", nodeId: "n1", desired: "running", replaces: "old" } as Task);
+    state.taskStatus.set("old", { state: old } as TaskStatus);
+    state.taskStatus.set("next", { state: next } as TaskStatus);
+    expect(hasHandedOver(state, stopped)).toBe(expected);
+  },
+);

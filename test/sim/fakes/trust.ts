@@ -26,7 +26,7 @@ export function verifierOf(keys: () => readonly string[]): Verifier {
     verify: async (token) => {
       const [kid = "", ...rest] = token.split("|");
       if (!keys().includes(publicKey(kid)))
-        throw new DavitError("unauthenticated", "verify token: not signed by a known key");
+        throw new DavitError("unauthenticated", "invalid token: not signed by a known key");
       return JSON.parse(rest.join("|")) as Claims;
     },
   };

@@ -23,7 +23,10 @@ const NANOS_PER_CPU = 1e9;
 /** The path of the DNS resolver configuration inside a container. */
 export const RESOLV_CONF = "/etc/resolv.conf";
 
-/** Returns the body of POST /containers/create. Unset options are omitted, so Docker's defaults apply. */
+/**
+ * Returns the body of POST /containers/create. Unset options are omitted, so Docker's defaults apply. `configs` maps a
+ * path in the container to its source path on the host, for configs, secrets, folders and resolv.conf.
+ */
 export function renderCreateBody(request: ContainerRequest, configs: ConfigPaths): Readonly<Record<string, unknown>> {
   const { task } = request;
   const { container } = task;

@@ -11,7 +11,10 @@ export function confinesContainers(): boolean {
   return existsSync("/sys/fs/selinux/enforce") && existsSync("/usr/share/containers/selinux/contexts");
 }
 
-/** Gives configs, secrets, folders and bundles the label that Docker's mount option `z` sets. */
+/**
+ * Gives the host paths in `configs` the label that Docker's mount option `z` sets. They are the container's configs,
+ * secrets, folders and code bundles.
+ */
 export async function labelForContainers(run: HostCommand, configs: ConfigPaths): Promise<void> {
   const paths = Object.values(configs);
   if (paths.length > 0) await chcon(run, "-R", "-t", "container_file_t", "-l", "s0", "--", ...paths);

@@ -27,7 +27,7 @@ export class LogFrameDecoder {
       const type = view.getUint8(offset);
       const length = view.getUint32(offset + 4);
       if (type > 3 || length > MAX_PAYLOAD_BYTES)
-        throw new EngineError("failed", "read container output: not the engine's stream format");
+        throw new EngineError("failed", "cannot read the container's output: it is not in the engine's stream format");
       if (bytes.length - offset - HEADER_BYTES < length) break;
       const payload = bytes.slice(offset + HEADER_BYTES, offset + HEADER_BYTES + length);
       if (type === ENGINE_ERROR_STREAM)

@@ -19,7 +19,7 @@ export type HandlerInput = {
 const TIMED_OUT = Symbol("timed out");
 
 /**
- * Creates the request handler. It never rejects, and resolves with undefined if the request was upgraded to a
+ * Creates the request handler. The handler never rejects. It resolves with undefined if the request was upgraded to a
  * WebSocket.
  */
 export function createHandler(input: HandlerInput): (request: Request, env: object) => Promise<Response | undefined> {

@@ -73,7 +73,8 @@ async function serve(folder: string, report: Report, stopped: Promise<void>): Pr
   const handlers = await loadHandlers(folder);
   const hasSchedule = runtimeVariable("hasSchedule") !== undefined;
   if (!checkHandlers(handlers, hasSchedule, report)) return 1;
-  if (handlers.scheduled !== undefined && !hasSchedule) report("scheduled is not called: there is no schedule");
+  if (handlers.scheduled !== undefined && !hasSchedule)
+    report("the 'scheduled' handler is not called: there is no schedule");
   // arrays are not options: a Hono app has its own `routes` array
   const ignoredOptions = Object.entries(handlers).filter(
     ([key, value]) => SERVER_OPTIONS.includes(key) && !Array.isArray(value),

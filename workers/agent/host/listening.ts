@@ -1,5 +1,5 @@
 // Reads the listening sockets from /proc/net and finds the processes that own them. A process is looked up only when
-// its name is needed.
+// its name is needed. `ownPorts` are the host ports of davit's own containers.
 
 import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, readSync } from "node:fs";
 import { parsePort, type HostPortBinding, portOwner } from "../../../src/core/facts/ports.ts";

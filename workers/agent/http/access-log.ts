@@ -17,7 +17,10 @@ export async function sendAccessLog(query: QueryReader<"accessLog">, response: S
   const sinceMs = since === null ? undefined : Date.parse(since);
   const tail = Number(query.get("tail") ?? (since === null ? DEFAULT_TAIL : MAX_TAIL));
   if (service === "" || !Number.isInteger(tail) || tail < 0 || Number.isNaN(sinceMs))
-    throw new DavitError("invalid_input", "cannot read the access log: service, tail or since is not valid");
+    throw new DavitError(
+      "invalid_input",
+      "cannot read the access log: the parameter 'service', 'tail' or 'since' is not valid",
+    );
   const signal = startJsonLines(response);
   const filter = {
     service,

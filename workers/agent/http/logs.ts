@@ -33,7 +33,10 @@ export async function sendLogs(
   const tail = query.get("tail") === null ? undefined : Number(query.get("tail"));
   const since = query.get("since") === null ? undefined : Date.parse(query.get("since") ?? "");
   if ((tail !== undefined && !Number.isInteger(tail)) || Number.isNaN(since) || Number.isNaN(requestedAttempt))
-    throw new DavitError("invalid_input", "cannot read the logs: tail, since or attempt is not valid");
+    throw new DavitError(
+      "invalid_input",
+      "cannot read the logs: the parameter 'tail', 'since' or 'attempt' is not valid",
+    );
   let container = containerOf(context, taskId, requestedAttempt);
   if (container === undefined && !(follow && isAssignedToRun(context, taskId))) {
     throw new DavitError("not_found", `cannot read the logs: task ${taskId} has no container on this node`, {

@@ -22,7 +22,7 @@ export async function measurePeers(core: AgentCore, query: QueryReader<"peers">)
       hint: "wait until the node is ready: davit node ls",
     });
   if (peer === undefined || peer === self)
-    throw new DavitError("not_found", "cannot measure the mesh: this node does not know the other one yet", {
+    throw new DavitError("not_found", "cannot measure the mesh: this node does not know the other node yet", {
       hint: "try again in a moment",
     });
   return await measurePeer(runOnHost, mesh, self, peer, query.get("stream") === "1");

@@ -138,7 +138,7 @@ async function routeAndAuthorize(
 
 async function authorize(context: BulkContext, request: IncomingMessage, scope: AgentScope): Promise<void> {
   const token = /^Bearer (\S+)$/.exec(request.headers.authorization ?? "")?.[1];
-  if (token === undefined) throw new DavitError("unauthenticated", "check token: the request has no token");
+  if (token === undefined) throw new DavitError("unauthenticated", "cannot authenticate: the request has no token");
   const { core } = context;
   const { verifier, nodeId, issuerTime, epochs } = core;
   await checkRequest({ verifier, nodeId, issuerTime, newestEpoch: epochs.newest }, token, scope);

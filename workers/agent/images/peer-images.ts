@@ -98,7 +98,7 @@ export class PeerImages {
       const body = await this.#requestImage(peer, reference, abortController);
       await using archive = await readArchive(withIdleTimeout(body, clock, IDLE_TIMEOUT_MS), folder);
       const image = archive.images.find((candidate) => isDigestOf(reference, manifestDigest(candidate)));
-      if (image === undefined) throw new Error("it has another image under this name");
+      if (image === undefined) throw new Error("it has a different image under this name");
       await load(writeArchive(reference, image, archive, 0));
     } finally {
       abortController.abort();

@@ -108,7 +108,7 @@ async function requestDigest(
   }
   if (response.status === 404) throw new Error("it has no such image");
   if (response.status === 401 || response.status === 403)
-    throw new Error("access is denied; the image does not exist there, or needs davit registry login");
+    throw new Error("access is denied; the image does not exist there, or you must log in with davit registry login");
   if (!response.ok) throw new Error(`it answered with status ${response.status}`);
   const digest = response.headers.get("docker-content-digest") ?? "";
   if (!DIGEST.test(digest)) throw new Error("its answer has no SHA-256 digest");

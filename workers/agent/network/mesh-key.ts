@@ -40,7 +40,7 @@ function publicKeyOf(privateKey: string, path: string): string {
   const bytes = Buffer.from(privateKey, "base64");
   if (bytes.length !== KEY_BYTES) {
     throw new DavitError("storage_failed", `cannot read the mesh key: ${path} is damaged`, {
-      hint: "move the file away and restart davit-agent: it creates a new key and sends it to the other nodes",
+      hint: "move the file away and restart davit-agent. The agent then creates a new key and sends it to the other nodes",
     });
   }
   const key = createPrivateKey({ key: Buffer.concat([PRIVATE_PREFIX, bytes]), format: "der", type: "pkcs8" });

@@ -127,7 +127,7 @@ class IncomingStream {
   async #authenticate(token: string): Promise<void> {
     const { verifierOf, nodeId } = this.#context;
     const { agentKey, nodeId: peerId } = this.#peer;
-    if (agentKey === undefined) throw new Error("its key is not in the routes");
+    if (agentKey === undefined) throw new Error("the peer's key is not in the routes from the coordinator");
     const claims = await verifierOf(agentKey).verify(token);
     checkClaims(claims, { audience: nodeId, issuer: peerId, scope: PEER_SCOPE, challenge: this.#nonce });
     if (this.#state !== "authenticating") return;

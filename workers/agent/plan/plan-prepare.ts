@@ -96,8 +96,8 @@ function prepareBridge(input: PlanInput): Preparation {
         kind: "waiting",
         reason:
           bridge.subnet === node.subnet
-            ? `network ${BRIDGE} on ${node.nodeName} was not created for a mesh (${bridge.mismatch?.reason}), and has ${bridge.containers} containers: once none is on it, it is recreated (davit node drain ${node.nodeName})`
-            : `network ${BRIDGE} on ${node.nodeName} has ${bridge.subnet} instead of ${node.subnet}, and ${bridge.containers} containers: remove them and the network`,
+            ? `network ${BRIDGE} on ${node.nodeName} was not created for a mesh (${bridge.mismatch?.reason}), and has ${bridge.containers} containers: it is recreated once no container uses it (davit node drain ${node.nodeName})`
+            : `network ${BRIDGE} on ${node.nodeName} has subnet ${bridge.subnet} instead of ${node.subnet}, and ${bridge.containers} containers use it: remove them and the network`,
         wakeAtMs: bridge.atMs + BRIDGE_RETRY_MS,
       };
   }
@@ -153,7 +153,7 @@ function prepareImage(input: PlanInput, assignment: TaskAssignment, run: TaskRun
       return needsOperation({ kind: "inspectImage", pool: "inspect", subject, image });
     case "missing":
       if (pullPolicy === "never" && !isClusterImage(image))
-        return { kind: "rejected", reason: `image ${image} is not on ${nodeName}, and its pull policy is never` };
+        return { kind: "rejected", reason: `image ${image} is not on ${nodeName}, and its pull policy is 'never'` };
       return needsOperation({ kind: "pull", pool: "pull", subject, image });
     case "present":
       // Only a task's first attempt pulls again, because later attempts must run the same image.
@@ -185,7 +185,7 @@ function prepareVolume(input: PlanInput, volume: VolumeAssignment, run: TaskRun)
       if (volume.mustExist) {
         return {
           kind: "rejected",
-          reason: `volume ${name} is gone from ${nodeName}, where its data was: use its second copy (davit volume promote ${name}) or a backup (davit volume restore ${name}) if it has one. As a last resort, start with an empty one: davit volume forget ${name} --node ${nodeName}`,
+          reason: `volume ${name} is gone from ${nodeName}, where its data was: use its second copy (davit volume promote ${name}) or a backup (davit volume restore ${name}) if it has one. As a last resort, start with an empty volume: davit volume forget ${name} --node ${nodeName}`,
         };
       }
       // Fetch the volume's initial contents first. `parts` lists their chunks, each stored as a config.

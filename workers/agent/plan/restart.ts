@@ -35,7 +35,7 @@ export function decideRetry(run: TaskRun, attempt: EndedAttempt): RetryDecision 
   if (attempt.succeeded && (attempt.isJob || policy.condition === "on-failure")) return { exhausted: true, reason: "" };
   if (attempt.interrupted && !(attempt.isJob && policy.condition === "none"))
     return { retryAtMs: nowMs, quickExits: 0 };
-  if (policy.condition === "none") return { exhausted: true, reason: "restart condition is none" };
+  if (policy.condition === "none") return { exhausted: true, reason: "restart condition is 'none'" };
   const recentRetries =
     policy.windowMs === 0 ? run.retriedAtMs : run.retriedAtMs.filter((at) => at > nowMs - policy.windowMs);
   if (policy.maxAttempts > 0 && recentRetries.length >= Math.min(policy.maxAttempts, MAX_RETRIES_KEPT)) {

@@ -287,7 +287,7 @@ export function describeOperation(operation: Operation): string {
     case "createBridge":
       return `create network ${BRIDGE} with ${operation.subnet}`;
     case "removeBridge":
-      return `remove network ${BRIDGE}: it has ${operation.subnet} and no containers`;
+      return `remove network ${BRIDGE}: it has subnet ${operation.subnet} and no containers`;
     case "inspectImage":
       return `inspect image ${operation.image}`;
     case "pull":

@@ -197,7 +197,7 @@ export class AgentSession implements OpenSession {
     // During the awaits above, the node may have accepted a newer epoch, which means that the coordinator has
     // restarted.
     if (shared.epochs.newest?.nonce !== handshake.epoch.nonce)
-      return this.refuse("superseded", "a later start of the coordinator replaced it");
+      return this.refuse("superseded", "a later start of the coordinator replaced this session");
     shared.issuerTime.sync(handshake.issuedAtMs);
     this.#epoch = handshake.epoch;
     this.#handshakeTimer.cancel();

@@ -28,7 +28,7 @@ export async function checkHandshakeToken(
   checkClaims(claims, { audience: nodeId, scope: "agent:work", challenge });
   const { epoch, epochNonce } = claims;
   if (typeof epoch !== "number" || typeof epochNonce !== "string") {
-    throw new DavitError("unauthenticated", "check token: it names no epoch");
+    throw new DavitError("unauthenticated", "invalid token: it names no epoch");
   }
   return { epoch: { epoch, nonce: epochNonce }, issuedAtMs: claims.iat * 1_000 };
 }
@@ -50,9 +50,13 @@ export async function checkRequest(context: RequestContext, token: string, scope
   const claims = await context.verifier.verify(token);
   const nowMs = context.issuerTime.nowMs();
   if (nowMs === undefined || newestEpoch === undefined) {
-    throw new DavitError("not_yet", "check token: no coordinator has opened a session since the agent started", {
-      hint: "try again in a few seconds",
-    });
+    throw new DavitError(
+      "not_yet",
+      "cannot check the token: no coordinator has opened a session since the agent started",
+      {
+        hint: "try again in a few seconds",
+      },
+    );
   }
   const nowSeconds = Math.floor(nowMs / 1_000);
   checkClaims(claims, {

@@ -57,7 +57,10 @@ export class EpochStore {
     const newest = this.#newest;
     const last = chain.at(-1);
     if (last === undefined || !isSameEpoch(last, head))
-      return { kind: "forked", message: "the coordinator's token is not of the newest epoch of its chain" };
+      return {
+        kind: "forked",
+        message: "the coordinator's token does not name the last epoch in the coordinator's epoch chain",
+      };
     if (newest !== undefined && !chain.some((epoch) => isSameEpoch(epoch, newest))) {
       return {
         kind: "forked",

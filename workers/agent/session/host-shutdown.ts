@@ -51,7 +51,7 @@ export class HostShutdown {
   get state(): string {
     return this.#movingTasks === undefined
       ? "the host is shutting down: asking the coordinator to move tasks away"
-      : `tasks that move away before the host shuts down: ${this.#movingTasks}`;
+      : `tasks still moving to other nodes before the host shuts down: ${this.#movingTasks}`;
   }
 
   /** Records the coordinator's report of how many tasks are still moving. */

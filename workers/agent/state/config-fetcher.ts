@@ -87,7 +87,7 @@ export class ConfigFetcher {
     if (fetch === undefined) return;
     this.#fetches.delete(config);
     fetch.timer?.cancel();
-    fetch.reject(new DavitError(code, `fetch config ${shortId(config)}: ${reason}`));
+    fetch.reject(new DavitError(code, `cannot fetch config ${shortId(config)}: ${reason}`));
     this.#startNext();
   }
 }

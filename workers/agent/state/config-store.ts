@@ -45,7 +45,7 @@ export class ConfigStore {
       if (this.#hasher.hashBytes(bytes) !== id)
         throw new DavitError(
           "invalid_input",
-          `config ${id.slice(0, 12)} arrived damaged: its contents have another hash`,
+          `config ${id.slice(0, 12)} arrived damaged: the hash of its contents does not match its ID`,
         );
       await this.#disk.writeBytes(contentsFile(id), bytes, AGENT_ONLY);
       this.#storedIds.add(id);

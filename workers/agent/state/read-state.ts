@@ -16,7 +16,7 @@ export async function readState(disk: AgentDisk, name: string): Promise<unknown>
   } catch (cause) {
     throw new DavitError("storage_failed", `cannot read ${name}: the file is damaged`, {
       cause,
-      hint: `move it and work.json out of the agent's state directory, then restart davit-agent. Running containers are kept, and the coordinator sends the rest again`,
+      hint: `move that file and 'work.json' out of the agent's state directory, then restart davit-agent. Running containers are kept, and the coordinator sends the rest again`,
     });
   }
 }

@@ -125,7 +125,7 @@ export class RunStore {
  */
 function asNonFinal(status: TaskStatus, writeError: string): TaskStatus {
   const endReason = status.state === "complete" ? "it ended" : status.reason || `it is ${status.state}`;
-  const reason = `${endReason}; this node cannot save that and tries again every second: ${writeError}`;
+  const reason = `${endReason}; this node cannot save that status and retries every second: ${writeError}`;
   const state = status.state === "complete" ? "running" : status.state;
   return { ...status, state, healthy: false, exhausted: false, reason };
 }

@@ -19,7 +19,7 @@ export function ensureSecretKey(path: string): Uint8Array {
   const key = new Uint8Array(readFileSync(path));
   if (key.length === SEAL_KEY_BYTES) return key;
   throw new DavitError("storage_failed", `cannot read the key of this node's secrets: ${path} is damaged`, {
-    hint: "remove it and restart davit-agent: it makes a new one, and the coordinator sends the secrets again",
+    hint: "remove the file and restart davit-agent. The agent then creates a new key, and the coordinator sends the secrets again",
   });
 }
 

@@ -153,7 +153,10 @@ export class ImageCollector {
     for (const image of repoDigests) {
       const response = await resolveImage(image);
       if ("digest" in response) return true;
-      log.info("image kept: its registry does not confirm it", { image, reason: response.reason });
+      log.info("image kept: its registry does not confirm that it can be pulled again", {
+        image,
+        reason: response.reason,
+      });
     }
     return false;
   }

@@ -46,5 +46,5 @@ function explainMissingPorts(missingPorts: readonly number[], sockets: readonly 
   const location = isLoopback(unreachableSocket.address)
     ? "only on the container's loopback address"
     : "only on an IPv6 address";
-  return `${formatPorts([Number.parseInt(unreachableSocket.port, 10)])} listens ${location}, which others cannot reach: let the program listen on 0.0.0.0`;
+  return `${formatPorts([Number.parseInt(unreachableSocket.port, 10)])} is open ${location}, which clients cannot reach: make the program listen on 0.0.0.0`;
 }

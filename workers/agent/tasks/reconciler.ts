@@ -60,7 +60,10 @@ export type ReconcilerContext = {
   readonly limits: PoolLimits;
   readonly portOwners: PortOwners;
   readonly connections: ConnectionCounter | undefined;
-  /** Returns the remaining time of a task lease of this length, in milliseconds. */
+  /**
+   * Returns the remaining time of a task lease of this length, in milliseconds. A task with a lease may run only until
+   * the lease expires.
+   */
   readonly leaseLeftMs: (leaseMs: number) => number;
   readonly containerNetwork: ContainerNetwork;
   readonly fetchImage?: ExecuteContext["fetchImage"];
@@ -246,7 +249,7 @@ export class Reconciler {
     const fetch = this.#context.configSource();
     if (fetch !== undefined) return fetch(config);
     return Promise.reject(
-      new DavitError("unavailable", `fetch config ${config.slice(0, 12)}: no coordinator is connected`),
+      new DavitError("unavailable", `cannot fetch config ${config.slice(0, 12)}: no coordinator is connected`),
     );
   }
 

@@ -45,7 +45,7 @@ async function findKeysFile(): Promise<string> {
     const text = await readFile(path, "utf8").catch(() => "");
     if (text.split("\n").some((line) => line.endsWith(` ${SSH_USER}`))) return path;
   }
-  throw new Error("no file in AuthorizedKeysFile of sshd has the cluster's key");
+  throw new Error("no file listed in sshd's 'AuthorizedKeysFile' setting contains the cluster's key");
 }
 
 /** Returns the paths of the SSH user's authorized_keys files, given the output of `sshd -T`. */

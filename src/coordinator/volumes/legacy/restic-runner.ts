@@ -74,7 +74,7 @@ export function createLegacyRestic({
   return async (target, name, input) => {
     const operation = operations[name];
     if (operation !== undefined) return await operation(target, input);
-    throw new DavitError("not_supported", "an agent is too old for this: run davit upgrade");
+    throw new DavitError("not_supported", "an agent is too old for this operation: run davit upgrade");
   };
 }
 

@@ -1,4 +1,4 @@
-// Builds the commands that copy a volume's replica (a second copy of its data) between hosts, using GNU tar, find and
+// Builds the commands that copy a volume's data to its replica (a second copy on another host), using GNU tar, find and
 // the Docker CLI. New data is unpacked into a temporary "incoming" volume, and a rename puts it in place at the end.
 // Each script can be killed at any point and run again.
 

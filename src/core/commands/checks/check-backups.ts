@@ -35,7 +35,9 @@ export function validateBackup(
     }
   }
   if (keep !== undefined && !Object.values(keep).some((count) => count > 0))
-    errors.push(validationError(where, "x-davit.backup.keep would remove every backup: name a number above 0"));
+    errors.push(
+      validationError(where, "x-davit.backup.keep would remove every backup: set at least one count above 0"),
+    );
   for (const variable of Object.keys(secretEnv))
     if (!VARIABLE_NAME_PATTERN.test(variable))
       errors.push(
@@ -52,5 +54,5 @@ function hookServiceError({ name, backup }: VolumeSpec, services: readonly Servi
   if (backup?.service === undefined || (backup.before ?? backup.after) === undefined) return undefined;
   const mounts = services.find((service) => service.name === backup.service)?.template.container.mounts ?? [];
   if (mounts.some((mount) => mount.kind === "volume" && mount.volume === name)) return undefined;
-  return `x-davit.backup.service: ${backup.service} does not mount the volume, so before and after would not run. Mount it there, or name another service`;
+  return `x-davit.backup.service: ${backup.service} does not mount the volume, so the 'before' and 'after' commands would not run. Mount the volume in that service, or name another service`;
 }

@@ -60,7 +60,7 @@ function validateFolder(
 ): readonly ValidationError[] {
   const data = parts.flatMap((part) => contents.get(part) ?? []);
   if (data.length < parts.length)
-    return [validationError(where, `folder '${name}': not all of its files came with the stack`)];
+    return [validationError(where, `folder '${name}': not all of its files were sent with the stack`)];
   try {
     decodeFolder(Buffer.concat(data.map((part) => Buffer.from(part, "base64"))));
     return [];
@@ -88,7 +88,7 @@ function validateConfigMounts(
     if (mount.kind !== "config") return [];
     if (!ids.has(mount.config))
       return [
-        validationError(service.name, `mounts config '${mount.name}', whose contents did not come with the stack`),
+        validationError(service.name, `mounts config '${mount.name}', whose contents were not sent with the stack`),
       ];
     if (!mount.target.startsWith("/"))
       return [validationError(service.name, `config '${mount.name}': '${mount.target}' is not an absolute path`)];

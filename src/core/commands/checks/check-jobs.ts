@@ -21,7 +21,7 @@ export function validateJob(
   if (job === undefined) return [validationError(where, `is a ${mode.kind} and needs 'job'`)];
   const errors: ValidationError[] = [...validateCompletions(where, mode), ...validateJobLimits(where, job)];
   if (job.schedule !== undefined && job.after.length > 0)
-    errors.push(validationError(where, "runs on a schedule and after other jobs: only one of them is possible"));
+    errors.push(validationError(where, "has both a schedule and an 'after' list: only one of them is allowed"));
   if (job.schedule !== undefined) errors.push(...validateSchedule(where, job.schedule, nowMs, nextRunTime));
   if (spec.template.ports.length > 0) errors.push(validationError(where, "is a job, and jobs cannot publish ports"));
   return errors;

@@ -13,7 +13,7 @@ export function validatePlacement({ name, mode, template }: ServiceSpec): readon
     ...placement.constraints.flatMap((constraint) => constraintProblem(constraint) ?? []),
     ...placement.spreadOver.flatMap((attribute) => attributeProblem(attribute) ?? []),
     ...priorityProblems(placement),
-    ...(placement.with === name ? ["with: names the service itself: name another service"] : []),
+    ...(placement.with === name ? ["'with' refers to the service itself: name another service"] : []),
     ...(placement.with !== undefined && mode.kind !== "replicated"
       ? [
           `with: runs next to the replicas of ${placement.with}, but is ${mode.kind}: only replicated services can do this`,
@@ -72,7 +72,7 @@ function unknownServiceMessage(key: string, service: string, knownNames: Iterabl
   const suggestion = closestMatch(service, knownNames);
   const hint =
     suggestion === undefined
-      ? "name a service of the stack, or another one by its full name"
+      ? "name a service of the stack, or give the full name of a service outside the stack"
       : `did you mean ${suggestion}?`;
   return `${key}: there is no service '${service}'; ${hint}`;
 }
@@ -83,7 +83,10 @@ function validateColocation(spec: ServiceSpec, byName: ReadonlyMap<string, Servi
   let next = byName.get(spec.template.placement.with ?? "");
   if (next !== undefined && next.mode.kind !== "replicated")
     return [
-      validationError(spec.name, `with: ${next.name} is ${next.mode.kind}: only replicated services are possible`),
+      validationError(
+        spec.name,
+        `with: ${next.name} is ${next.mode.kind}: 'with' can only refer to a replicated service`,
+      ),
     ];
   for (; next !== undefined; next = byName.get(next.template.placement.with ?? "")) {
     if (next.name === spec.name)

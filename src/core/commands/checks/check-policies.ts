@@ -35,7 +35,7 @@ function validatePolicyRanges(where: string, name: string, policy: UpdatePolicy)
   if (policy.parallelismPercent !== undefined && !isPercent(policy.parallelismPercent))
     addError(`a parallelism of ${policy.parallelismPercent} % is not a whole percentage from 1 to 100`);
   if (!(policy.maxFailureRatio >= 0 && policy.maxFailureRatio <= 1)) addError("the failure ratio must be from 0 to 1");
-  if (!(policy.delayMs >= 0) || !(policy.monitorMs >= 0)) addError("delay and monitor must not be negative");
+  if (!(policy.delayMs >= 0) || !(policy.monitorMs >= 0)) addError("'delay' and 'monitor' must not be negative");
   if (policy.progressDeadlineMs !== undefined && !(policy.progressDeadlineMs >= MIN_PROGRESS_DEADLINE_MS))
     addError("the progress deadline must be a second or more");
   return errors;
@@ -44,9 +44,9 @@ function validatePolicyRanges(where: string, name: string, policy: UpdatePolicy)
 function validateStrategy(where: string, strategy: UpdateStrategy): readonly ValidationError[] {
   const errors: ValidationError[] = [];
   const addError = (message: string): void => void errors.push(validationError(where, `update: ${message}`));
-  if (strategy.holdMs !== undefined && !(strategy.holdMs >= 0)) addError("hold must not be negative");
+  if (strategy.holdMs !== undefined && !(strategy.holdMs >= 0)) addError("'hold' must not be negative");
   if (strategy.kind === "blue-green") {
-    if (!(strategy.keepMs >= 0)) addError("keep must not be negative");
+    if (!(strategy.keepMs >= 0)) addError("'keep' must not be negative");
     return errors;
   }
   const { canaries, weight } = strategy;
@@ -73,13 +73,16 @@ function validateSideBySide(
     errors.push({
       ...validationError(
         name,
-        `update: ${kind} runs two versions side by side, and on_lease_lost: stop allows only one task for each replica`,
+        `update: ${kind} runs two versions side by side, but 'on_lease_lost: stop' allows only one task for each replica`,
       ),
       hint: "leave the strategy out: the old task then stops first",
     });
   else if (needsStopFirst(template))
     errors.push({
-      ...validationError(name, `update: ${kind} runs two versions side by side, and both would write to its volume`),
+      ...validationError(
+        name,
+        `update: ${kind} runs two versions side by side, and both would write to the service's volume`,
+      ),
       hint: "mount the volume read-only, or leave the strategy out: the old task then stops first",
     });
   // Only host-mode ports belong to a single task. Ingress-mode ports are open on every node, independently of tasks.

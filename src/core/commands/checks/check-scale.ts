@@ -10,7 +10,8 @@ export function validateScaleToZero({ name, scale, mode, template, reach }: Serv
   if (scale === undefined) return [];
   const problems: string[] = [];
   if (mode.kind !== "replicated") problems.push(`is ${mode.kind}: only replicated services can scale down when idle`);
-  if (scale.idleMs < MIN_IDLE_MS) problems.push(`idle is ${scale.idleMs} ms: the minimum is ${MIN_IDLE_MS / 1_000} s`);
+  if (scale.idleMs < MIN_IDLE_MS)
+    problems.push(`'idle' is ${scale.idleMs} ms: the minimum is ${MIN_IDLE_MS / 1_000} s`);
   if (template.container.networkMode !== undefined)
     problems.push(
       `has network mode ${template.container.networkMode}: its containers have no address in davit's network, so davit does not see connections`,
@@ -20,9 +21,13 @@ export function validateScaleToZero({ name, scale, mode, template, reach }: Serv
   if (template.ports.some((port) => port.mode === "host"))
     problems.push("publishes ports in host mode: without tasks, nothing listens on them");
   if (scale.ports.length === 0)
-    problems.push("has no TCP port that can start it again: list one in ports, expose or x-davit.ingress");
+    problems.push(
+      "has no TCP port on which a connection can start it again: list one in 'ports', 'expose' or 'x-davit.ingress'",
+    );
   if (scale.ports.length > MAX_WAKE_PORTS)
-    problems.push(`has ${scale.ports.length} TCP ports: at most ${MAX_WAKE_PORTS} can start it again`);
+    problems.push(
+      `has ${scale.ports.length} TCP ports: at most ${MAX_WAKE_PORTS} can be watched for a connection that starts it again`,
+    );
   const invalidPort = scale.ports.find((port) => !isPort(port));
   if (invalidPort !== undefined) problems.push(`port ${invalidPort} is not from 1 to 65535`);
   return problems.map((problem) => validationError(name, `x-davit.scale: ${problem}`));

@@ -109,7 +109,7 @@ function nameTakenErrors(existing: Secret): readonly ValidationError[] {
     code: "already_exists",
     where: `secrets.${existing.name}`,
     message: `the name is taken: that secret ${owner}`,
-    hint: "write external: true to use it, or give yours another name",
+    hint: "write 'external: true' to use that secret, or give yours another name",
   } as const;
   return [error];
 }
@@ -124,7 +124,7 @@ export function validateSecretVariables(
     .map(({ variable, secret }) =>
       validationError(
         name,
-        `variable ${variable}: secret '${secret}' is binary, which only a file can hold: list it in secrets:`,
+        `variable ${variable}: secret '${secret}' is binary, so it can only be mounted as a file: list it under 'secrets'`,
       ),
     );
 }

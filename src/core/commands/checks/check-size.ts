@@ -36,7 +36,7 @@ export function validateSize(
       code: "too_large",
       where: spec.name,
       message: `its specification has ${describeSize(serviceBytes)}, and the limit is ${describeSize(MAX_SERVICE_BYTES)}`,
-      hint: "move large values of environment, command and labels into configs. A YAML alias counts at each use",
+      hint: "move large values of 'environment', 'command' and 'labels' into configs. A YAML alias counts at each use",
     });
   if (ingressBytes > MAX_INGRESS_BYTES)
     errors.push({

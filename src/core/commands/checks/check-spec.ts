@@ -157,11 +157,11 @@ function validateFailover(
       code: "not_supported",
       where: name,
       message:
-        "x-davit.on_lease_lost: stop is not supported yet: it needs a watchdog on the node that works without the agent",
-      hint: "leave it out. With a local volume, no second copy starts on another node anyway. To give a lost node time to return, set replace_after",
+        "x-davit.on_lease_lost: 'stop' is not supported yet: it needs a watchdog on the node that works without the agent",
+      hint: "leave it out. With a local volume, no replacement task starts on another node anyway. To give a lost node time to return, set replace_after",
     });
   if (onLeaseLost === "stop" && isJobMode(mode))
-    errors.push(validationError(name, "x-davit.on_lease_lost: stop is not possible for jobs"));
+    errors.push(validationError(name, "x-davit.on_lease_lost: 'stop' is not possible for jobs"));
   if (leaseMs !== undefined && onLeaseLost !== "stop")
     errors.push(validationError(name, "x-davit.lease works only with on_lease_lost: stop"));
   if (leaseMs !== undefined && !(leaseMs >= MIN_TASK_LEASE_MS && leaseMs <= MAX_TASK_LEASE_MS))
@@ -208,7 +208,7 @@ function validateNetworkMode(
   if (networks.length > 0) errors.push(validationError(where, `has network mode ${mode}, so it cannot be on networks`));
   if (mode === "none" && "port" in health.probe)
     errors.push(
-      validationError(where, `has network mode none, so a ${health.probe.kind} health check cannot reach it`),
+      validationError(where, `has network mode 'none', so a ${health.probe.kind} health check cannot reach it`),
     );
   return errors;
 }
@@ -233,7 +233,7 @@ function validateEndpoint({ name, mode, template, reach = {} }: ServiceSpec): re
     errors.push(
       validationError(
         name,
-        "is a job or not on davit's network, so endpoint_mode, balance, drain and policy are not possible",
+        "is a job or not on davit's network, so 'endpoint_mode', 'balance', 'drain' and 'policy' cannot be set",
       ),
     );
   return errors;

@@ -36,7 +36,8 @@ function warningsOf(state: State, nodes: readonly Node[], { template }: ServiceS
       (constraint) => `no node meets '${renderConstraint(constraint)}'${constraintHint(state, nodes, constraint)}`,
     ),
     ...missingSpreadAttributes.map(
-      (attribute) => `no node has ${labelName(attribute)}, so nothing is spread over it${labelHint(nodes, attribute)}`,
+      (attribute) =>
+        `no node has ${labelName(attribute)}, so tasks cannot be spread by its values${labelHint(nodes, attribute)}`,
     ),
     ...missingResources.map(
       ([kind, amount]) => `no node has ${amount} ${kind}: davit node update NODE --generic ${kind}=${amount}`,

@@ -105,7 +105,7 @@ function updateExisting(deploy: DeployContext, service: Service, spec: ServiceSp
     ...describeDigestChange(current, { spec, imageDigest }),
     ...(isNewVersion ? describeSpecChange(current.spec, spec) : []),
     ...(modeChange === undefined ? [] : [modeChange]),
-    ...(force ? ["restarted with a service that it depends on"] : []),
+    ...(force ? ["restarted together with a service that it depends on"] : []),
     ...(service.stopped === true ? ["started"] : []),
   ]);
   const change = { isNew: isNewVersion, force, reason: description };

@@ -134,7 +134,7 @@ function missingDependencyWarnings(services: readonly ServiceSpec[], deployed: r
       .filter(({ service }) => !deployed.some((other) => other.name === service))
       .map(
         ({ service }) =>
-          `${name} depends on ${service}, which is not deployed; davit deploy without names deploys both`,
+          `${name} depends on ${service}, which is not deployed; to deploy both, run 'davit deploy' without service names`,
       ),
   );
 }

@@ -20,8 +20,9 @@ import { type DeployContext, nameTakenError, isOwnedByAnother, addStepWithEvent,
 import { mountsVolume } from "../volumes/volume-users.ts";
 
 /**
- * Creates or updates a volume. For a volume that no stack owns, `settingsStack` records which stack manages its backup
- * and replica settings.
+ * Creates or updates a volume. For a volume that no stack owns, `settingsStack` records which stack manages the
+ * settings for its backups and its second copy. `hasBackupOrReplica` checks for these settings. `perReplica` is
+ * unrelated: it gives each replica of a service its own volume.
  */
 export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
   const existing = [...deploy.state.volume.values()].find((volume) => volume.name === spec.name);
@@ -53,7 +54,7 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
     hasBackupOrReplica(next)
   )
     deploy.warnings.push(
-      `volume ${spec.name} keeps its backups and second copy, because another stack that mounts it may have set them. To turn them off, deploy once with the current settings, then without them`,
+      `volume ${spec.name} keeps its backups and second copy, because another stack that mounts it may have configured them. To turn them off, deploy once with their current settings in the Compose file, then again without those settings`,
     );
   if (deepEqual(before, after)) {
     if (settingsOwner !== previousSettingsOwner) deploy.changeSet.replace("volume", existing, next);
@@ -95,7 +96,7 @@ function checkSettingsOwner({ state, stack, warnings }: DeployContext, existing:
   const isOwned = ownerOf(existing) === settingsOwner;
   const ownership = isOwned
     ? `belongs to stack ${settingsOwner}`
-    : `gets its backups and second copy from stack ${settingsOwner}`;
+    : `gets the settings for its backups and second copy from stack ${settingsOwner}`;
   const message = `cannot deploy ${stack}: volume ${spec.name} ${ownership}`;
   if (ownerOf(spec) !== undefined)
     throw new DavitError("conflict", message, { hint: "declare it with external: true" });

@@ -59,7 +59,9 @@ function checkIsNew(state: State, stack: string): void {
   const hasServices = [...state.service.values()].some((service) => service.stack === stack);
   const volumes = ownVolumes(state, stack).map(({ name }) => name);
   if (!hasServices && volumes.length === 0) return;
-  const reason = hasServices ? "the stack exists" : `an earlier stack of that name has left ${volumes.join(", ")}`;
+  const reason = hasServices
+    ? "the stack exists"
+    : `an earlier stack of that name has left behind ${volumes.join(", ")}`;
   throw new DavitError("conflict", `cannot make ${stack} a preview: ${reason}, and a preview deletes its volumes`, {
     hint: `give the preview a new name, such as --name ${stack}-pr1`,
   });

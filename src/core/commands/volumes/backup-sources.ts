@@ -10,7 +10,7 @@ import { VOLUME_NAME } from "../checks/check-spec.ts";
 import { VARIABLE_NAME_PATTERN } from "../checks/check-backups.ts";
 import { PASSWORD_SECRET } from "./backup-secrets.ts";
 
-/** The parts of a source that the user has named. */
+/** The settings of a backup source that the user has specified. */
 export type BackupSourceInput = Partial<BackupSource>;
 
 /**
@@ -25,7 +25,7 @@ export function resolveBackupSource(state: State, name: string, input: BackupSou
   const invalid = (reason: string, hint: string): DavitError =>
     new DavitError("invalid_input", `cannot read the backups of ${volume}: ${reason}`, { hint });
   if (!VOLUME_NAME.test(volume)) throw invalid("this is not a volume name", "write its full name, such as shop_data");
-  if (repository === undefined) throw invalid("their repository is not known", "name it with --from PLACE");
+  if (repository === undefined) throw invalid("the backup repository is not known", "name it with --from PLACE");
   if (parseRepository(repository) === undefined)
     throw invalid(`'${repository}' is not a valid backup repository`, `write one of ${REPOSITORY_FORMS}`);
   const badVariable = Object.keys(secretEnv ?? {}).find((variable) => !VARIABLE_NAME_PATTERN.test(variable));
@@ -52,9 +52,13 @@ function knownSettings(state: State, name: string): readonly BackupSourceInput[]
 export function unclaimedVolume(name: string, id: Volume["id"], nowMs: number): Omit<Volume, "index"> {
   if (!VOLUME_NAME.test(name)) throw new DavitError("invalid_input", `cannot restore ${name}: it is not a volume name`);
   if (/\.\d+$/.test(name))
-    throw new DavitError("conflict", `cannot restore ${name}: the volume of a replica needs its service`, {
-      hint: "deploy the stack first. davit does not back up its new volumes until they are restored",
-    });
+    throw new DavitError(
+      "conflict",
+      `cannot restore ${name}: a per-replica volume can only be restored after its service is deployed`,
+      {
+        hint: "deploy the stack first. davit does not back up the stack's new volumes until they are restored",
+      },
+    );
   return {
     id,
     name,

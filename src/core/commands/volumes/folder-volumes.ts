@@ -70,7 +70,7 @@ function throwIfNameConflict(volume: Volume | undefined): void {
     "conflict",
     `cannot deploy ${stack ?? ""}: volume ${name} already has the data of the folder '${folder?.path ?? ""}'`,
     {
-      hint: "set another name for the volume that is declared under volumes: at the top level",
+      hint: "rename the volume that is declared under the top-level key 'volumes'",
     },
   );
 }

@@ -88,13 +88,13 @@ export function checkPerReplicaNames(state: State, { name, perReplica }: VolumeS
 
 /**
  * Resolves a volume that holds data. Throws `conflict` for a declared volume that is only the template of per-replica
- * volumes. `verb` starts the error message, for example "export".
+ * volumes. `verb` names the operation in the error message, for example "export".
  */
 export function resolveDataVolume(state: State, ref: string, verb: string): Volume {
   const volume = findByNameOrId("volume", state.volume.values(), ref);
   if (volume.perReplica !== true) return volume;
   const names = perReplicaVolumesOf(state, volume).map(({ name }) => name);
-  throw new DavitError("conflict", `${verb} ${volume.name}: each replica has a volume of its own`, {
+  throw new DavitError("conflict", `cannot ${verb} ${volume.name}: each replica has a volume of its own`, {
     hint: names.length === 0 ? "scale its service up first" : `name one of them: ${names.join(", ")}`,
   });
 }

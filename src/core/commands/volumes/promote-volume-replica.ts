@@ -41,7 +41,7 @@ export function promoteVolumeReplica(
     const replica = volumeReplicaOf(state, volume.id);
     if (replica?.snapshotAtMs === undefined)
       throw new DavitError("conflict", `${prefix}: there is no complete copy`, {
-        hint: `wait for its node, or restore a backup: davit volume restore ${volume.name} --node NODE. davit volume forget ${volume.name} starts its services with an empty volume`,
+        hint: `wait for the volume's node, or restore a backup: davit volume restore ${volume.name} --node NODE. davit volume forget ${volume.name} starts its services with an empty volume`,
       });
     const world = worldOf(state);
     const primaryNodeId = primaryNodeOf(state, replica);

@@ -16,7 +16,7 @@ import { backupOf, volumeEvent } from "./volume-backups.ts";
 /** A failed check is repeated rarely, because servers block clients whose logins keep failing. */
 const RECHECK_INTERVAL_MS = 900_000;
 
-/** Matches restic's errors for a place that can be read and has no repository yet. */
+/** Matches restic's errors for a location that is readable but has no repository yet. */
 const NO_REPOSITORY_PATTERN =
   /config.*no such file or directory|(file|repository|specified key|specified bucket) does not exist/i;
 
@@ -55,7 +55,10 @@ export function repositoryCheckFailure(state: State, volume: Volume): string | u
   return check.key === repositoryCheckKey(state, volume) ? check.failure : undefined;
 }
 
-/** Returns undefined if the error only means that the first backup has yet to create the repository. */
+/**
+ * Returns the message for a failure to list the repository's backups. Returns undefined if the error only means that
+ * the first backup has not created the repository yet.
+ */
 export function listingFailure({ usedSettings }: VolumeBackup, repository: string, reason: string): string | undefined {
   if (usedSettings?.repository !== repository && NO_REPOSITORY_PATTERN.test(reason)) return undefined;
   return `${repository} cannot be read: ${reason}`;

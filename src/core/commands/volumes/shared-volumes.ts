@@ -12,7 +12,7 @@ export function sharedVolumeWarning({ name, mode, template }: ServiceSpec): stri
   );
   if (writableVolumes.length === 0) return undefined;
   const volumes = [...new Set(writableVolumes)].join(", ");
-  return `${name}: ${taskCount} tasks share volume ${volumes}, which can damage a database: set replicas: 1 unless the program supports shared files`;
+  return `${name}: ${taskCount} tasks share volume ${volumes}, which can damage a database: set 'replicas: 1' unless the program supports shared files`;
 }
 
 /** A global service counts as one task, because it has a separate volume on each node. */

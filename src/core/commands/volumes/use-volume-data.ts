@@ -21,14 +21,17 @@ import { switchData } from "./volumes.ts";
 
 export type UseInput = {
   readonly ref: string;
-  /** Not needed for a volume that holds replaced data. */
+  /** The node that has the stale data. Not needed if `ref` is a volume that holds replaced data. */
   readonly node?: string | undefined;
   readonly worldOf: (state: State) => World;
   /** The names of the Docker volumes on the node that has the data. */
   readonly namesOnNode: ReadonlySet<string>;
 };
 
-/** Returns the node that has the data to bring back. Throws if it is not named or does not answer. */
+/**
+ * Returns the node that has the data to bring back. Throws if the user has not named the node, or if the node does not
+ * answer.
+ */
 export function nodeWithStaleData(
   { state, presence }: World,
   { ref, node: nodeRef }: Pick<UseInput, "ref" | "node">,
@@ -116,7 +119,7 @@ function useOldCopy(
     for (const change of cancelDeletionOn(state, name, { nodeId: node.id, isConnected: true }, prefix))
       changeSet.change(change);
     switchData(state, changeSet, member, { to: node.id, generation: newId(), nowMs, exists: true });
-    const message = `volume ${name} is used on ${node.name} from now on; its other copies stay until davit volume prune`;
+    const message = `volume ${name} is used on ${node.name} from now on; its other copies stay until you run davit volume prune`;
     changeSet.event({ type: "volume.located", subject: { kind: "volume", id, name }, message });
   }
   return changeSet.finish(volume);

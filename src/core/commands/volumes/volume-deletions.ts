@@ -45,8 +45,8 @@ function isRemoved(state: State, id: NodeId): boolean {
 }
 
 /**
- * Marks the volume's data for deletion on `nodesWithData`, which get the flag `wasUsed`. On `otherNodeIds`, the volume
- * is deleted only if davit created it.
+ * Marks the volume's data for deletion on `nodesWithData`. These nodes get the flag `wasUsed`, which means that they
+ * are known to have data. On `otherNodeIds`, the volume is deleted only if davit created it.
  */
 export function planDeletionOn(
   state: State,

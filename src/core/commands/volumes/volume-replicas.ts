@@ -286,7 +286,7 @@ export function recordActivationFailure(replica: VolumeReplica, { reason, nowMs,
           changeSet,
           existing,
           "volume.copy_failed",
-          `is given up until the next sync: ${reason}`,
+          `is not retried until the next sync: ${reason}`,
         );
       // If the replica has several volumes, some may already have the new data. Drop `snapshotAtMs` in that case, so
       // that the replica cannot be promoted with data from different times.

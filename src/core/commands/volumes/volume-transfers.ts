@@ -1,5 +1,6 @@
 // Defines the commands that transfer volume data to a node: moves from another node, and imports from a user. A
-// transfer is a stored record, so it survives a coordinator restart. `VolumeTransferController` copies the data. Pure.
+// transfer is a stored record, so it survives a coordinator restart. Its flag `isLocked` keeps the volumes' services
+// stopped. `VolumeTransferController` copies the data. A volume's pin is the record of which nodes hold its data. Pure.
 
 import { checkNotOnHold } from "../../facts/volume-holds.ts";
 import { OLD_COPY_REASON, staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
@@ -59,7 +60,7 @@ export function moveVolume({ ref, node, unsuitableNodes, worldOf }: MoveInput): 
     if (existing?.to === to.id || (existing === undefined && from.id === to.id)) return unchanged(volume);
     if (existing !== undefined)
       throw new DavitError("conflict", `${prefix}: a transfer of its data is in progress`, {
-        hint: `see davit volume ls; davit volume move ${volume.name} ${from.name} ends a move`,
+        hint: `see davit volume ls; to cancel a move, run davit volume move ${volume.name} ${from.name}`,
       });
     for (const item of volumes)
       checkCopyable(item, item === volume ? prefix : `${prefix}: ${item.name} must move with it`);
@@ -125,7 +126,7 @@ function chooseTargetNode(
       hint:
         staleNodeIds.length === 0
           ? "davit service explain SERVICE shows what its tasks need"
-          : `name a node with an old copy to move the data there: davit volume move ${volumes[0]?.name} NODE. davit keeps that copy until davit volume prune`,
+          : `to move the data to a node that has an old copy, name that node: davit volume move ${volumes[0]?.name} NODE. davit keeps that copy until you run davit volume prune`,
     },
   );
 }
@@ -397,7 +398,7 @@ export function completeTransfer(id: VolumeTransfer["id"], keptNames: ReadonlyMa
       if (name !== undefined && !volumeExists(state, name))
         recordReplacedData(changeSet, volume, { id: newId(), name, nodeId: to, atMs: startedAtMs });
       const kept = from === undefined ? "its previous data" : `the old copy on ${toName}`;
-      const note = name === undefined ? "" : `; ${kept} stays as volume ${name} until davit volume prune`;
+      const note = name === undefined ? "" : `; ${kept} stays as volume ${name} until you run davit volume prune`;
       changeSet.event(
         from === undefined
           ? transferEvent(volume, "volume.imported", `volume ${volume.name} has its new data on ${toName}${note}`)

@@ -112,7 +112,7 @@ export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volum
       new Set(staleNodeIds),
       nowMs,
     );
-    throwIfAgentsTooOld(`delete old copies of ${volume.name}`, outdatedNodeNames);
+    throwIfAgentsTooOld(`cannot delete old copies of ${volume.name}`, outdatedNodeNames);
     const changeSet = new ChangeSet();
     // Update the pin (the record of where the volume's data is). Keep it even if it then lists no node: its
     // `hasReplacedData` flag records that earlier data was abandoned, so that ended tasks do not count as proof that
@@ -170,7 +170,7 @@ export type ForgetInput = {
 export function forgetData({ ref, node: nodeRef, isConnected, companions = [] }: ForgetInput): Command<Volume> {
   return (state, { nowMs, newId }) => {
     const volume = resolveDataVolume(state, ref, "forget the data of");
-    const prefix = `forget the data of ${volume.name}`;
+    const prefix = `cannot forget the data of ${volume.name}`;
     if (!isPinnedVolume(volume))
       throw new DavitError("conflict", `${prefix}: it is not on one node's disk, so every node can use it`, {
         hint: `see why its service waits: davit service explain SERVICE`,

@@ -200,7 +200,9 @@ function fillOpenSlots(
       run: run.number,
       version: run.specVersion,
       reason:
-        replacedTask === undefined ? `run ${run.number}` : `again for run ${run.number}: ${replacedTask.desiredReason}`,
+        replacedTask === undefined
+          ? `run ${run.number}`
+          : `replacement task for run ${run.number}: ${replacedTask.desiredReason}`,
       replaces: replacedTask?.id,
       onlyNode,
     });

@@ -47,7 +47,7 @@ export function planFailures(
     return true;
   }
   if (newFailures.length === 0) return false;
-  const reason = `${failedTaskIds.length} of its tasks failed so far: ${failureReason(builder.view, newFailures.at(-1))}`;
+  const reason = `${failedTaskIds.length} of the new tasks failed so far: ${failureReason(builder.view, newFailures.at(-1))}`;
   builder.saveRollout({ ...rollout, failedTaskIds }, reason);
   return true;
 }

@@ -62,7 +62,7 @@ function filterSlot(slot: Slot, predicate: (task: EvaluatedTask) => boolean): Sl
   };
 }
 
-/** Keeps those old and new tasks running that the rollout still needs. */
+/** Keeps the old and new tasks running for as long as the rollout needs them. */
 export function planTaskSets(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,

@@ -51,7 +51,7 @@ export function planTrial(
 /** Resets the healthy timer, because a new task has stopped working. */
 function resetHealthyTimer(builder: PlanBuilder, rollout: Rollout, workingCount: number, total: number): void {
   const { healthySinceMs: _since, ...rest } = rollout;
-  const message = `${workingCount} of ${total} new tasks are healthy: the wait starts again when all are`;
+  const message = `${workingCount} of ${total} new tasks are healthy: the trial period restarts when all are healthy`;
   builder.saveRollout({ ...rest, message, progress: { done: workingCount, total, atMs: builder.view.nowMs } }, message);
 }
 
@@ -62,13 +62,13 @@ function startHealthyTimer(builder: PlanBuilder, rollout: Rollout, { strategy }:
   const message =
     holdMs === undefined
       ? `${healthText}; it waits to be promoted`
-      : `${healthText}; it ${action} ${describeDelay(holdMs)}`;
+      : `${healthText}; the update ${action} ${describeDelay(holdMs)}`;
   const progress = { done: total, total, atMs: builder.view.nowMs };
   builder.saveRollout({ ...rollout, message, progress, healthySinceMs: builder.view.nowMs }, message);
 }
 
 function describeDelay(holdMs: number): string {
-  return holdMs === 0 ? "at once" : `after ${formatSpan(holdMs)} of that`;
+  return holdMs === 0 ? "at once" : `after ${formatSpan(holdMs)} of good health`;
 }
 
 /** Ends the trial: canaries continue with the other slots, blue-green switches all traffic. */

@@ -377,7 +377,7 @@ describe("configs", () => {
     expect(text).toMatch(/configs\[1\] is larger than 500 KB/);
     expect(text).toMatch(/configs\[3\] is not base64/);
     expect(text).toMatch(/configs\[4\] is mounted by no service/);
-    expect(text).toMatch(/shop_api mounts config 'c0', whose contents did not come/);
+    expect(text).toMatch(/shop_api mounts config 'c0', whose contents were not sent/);
   });
 });
 
@@ -385,10 +385,10 @@ test.each([
   [{ networkMode: "host" }, { ports: [{ target: 1, published: { from: 1, to: 1 }, protocol: "tcp", mode: "host" }] }],
   [{ networkMode: "none" }, { networks: [{ network: "shop_back", aliases: [] }] }],
   [{ networkMode: "none" }, { probe: { kind: "tcp", port: 1 } }],
-] as const)("network mode %j cannot be combined with %j", (container, more) => {
+] as const)("a service's network mode %j cannot be combined with the settings %j", (container, more) => {
   const plain = template({ image: "web:v1" });
   const { probe, ...rest } = { probe: plain.health.probe, ...more };
   const changed = { container: { ...plain.container, ...container }, health: { ...plain.health, probe }, ...rest };
   const stack = stackOf("shop", [serviceOf("shop", "web", { template: changed })], [networkOf("shop", "back")]);
-  expect(thrownError(() => run(initialState(), deployStack(stack))).message).toMatch(/network mode (host|none)/);
+  expect(thrownError(() => run(initialState(), deployStack(stack))).message).toMatch(/network mode '?(host|none)/);
 });

@@ -83,7 +83,7 @@ test("a deploy is rejected if the files uploaded from a local folder for a volum
   expect(() => deploy(initialState(), { ...spec, configs: [{ id, data: data.toString("base64") }] })).toThrow(
     "their format is invalid",
   );
-  expect(() => deploy(initialState(), spec)).toThrow("not all of its files came with the stack");
+  expect(() => deploy(initialState(), spec)).toThrow("not all of its files were sent with the stack");
 });
 
 test("when a later deploy describes an existing device-backed volume as a local folder, the volume stays unchanged", () => {

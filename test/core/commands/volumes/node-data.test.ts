@@ -119,7 +119,7 @@ describe("volume forget", () => {
     const shop = new Shop();
     expect(() => shop.forget()).toThrow(
       expect.objectContaining({
-        message: `forget the data of data: shop_db.1 uses it on ${shop.dataNode}`,
+        message: `cannot forget the data of data: shop_db.1 uses it on ${shop.dataNode}`,
         hint: `stop it first: davit service scale shop_db=0, or davit node drain ${shop.dataNode}`,
       }),
     );

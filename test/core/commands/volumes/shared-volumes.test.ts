@@ -9,7 +9,7 @@ import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
 import { JOB, WorldModel } from "../../../fakes/world-model.ts";
 
 const WARNING =
-  "shop_db: 3 tasks share volume shop_data, which can damage a database: set replicas: 1 unless the program supports shared files";
+  "shop_db: 3 tasks share volume shop_data, which can damage a database: set 'replicas: 1' unless the program supports shared files";
 
 function db(mode: ServiceMode): ServiceSpec {
   return serviceOf("shop", "db", { mode, volume: "shop_data" });

@@ -251,7 +251,7 @@ test.each([
   },
 );
 
-test("hooks without a named service run only in the stack that has set them", () => {
+test("backup hooks that name no service run only in the stack that configured them", () => {
   const shop = new ShopWithBackups({ before: ["true"] });
   const other = stackOf("audit", [serviceOf("audit", "reader", { replicas: 1, volume: "data" })]);
   shop.run(deployStack({ ...other, volumes: other.volumes.map((volume) => ({ ...volume, external: true })) }));
@@ -259,7 +259,7 @@ test("hooks without a named service run only in the stack that has set them", ()
   expect(backupHooksOf(shop.world.state, volume).services).toEqual(["shop_db"]);
 });
 
-test("with an agent of davit 0.2.0, a backup proceeds and a restore asks for the upgrade", () => {
+test("on a node with a davit 0.2.0 agent, a volume backup proceeds, but a volume restore asks the user to upgrade", () => {
   const shop = new ShopWithBackups({ schedule: HOURLY });
   const { nodeStatus } = shop.world.state;
   for (const [id, status] of nodeStatus) nodeStatus.set(id, { ...status, protocol: 4 });

@@ -35,8 +35,8 @@ const RESPONSE_CODES = {
 type ResponseCode = (typeof RESPONSE_CODES)[keyof typeof RESPONSE_CODES];
 
 /**
- * The outcome of a query. `isNegative` marks an NXDOMAIN reply. A fallback resolver delays such a reply, so that the
- * resolver on the client's node answers first.
+ * The outcome of a query. `isNegative` marks an NXDOMAIN reply. If the client is on another node, the server delays
+ * such a reply, so that the resolver on the client's own node answers first.
  */
 export type Response =
   | { readonly kind: "reply"; readonly bytes: Uint8Array; readonly isNegative: boolean }

@@ -63,7 +63,7 @@ export class AntiSpoofing {
       }
       this.#error = undefined;
     } catch (error) {
-      const message = `cannot stop containers from using the addresses of others: ${reasonOf(error)}`;
+      const message = `cannot stop containers from using each other's addresses: ${reasonOf(error)}`;
       if (this.#error !== message) this.#log.warn(message);
       this.#error = message;
     } finally {

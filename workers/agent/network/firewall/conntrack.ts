@@ -222,11 +222,11 @@ export class Conntrack implements ConnectionCounter {
     if (result.exitCode === 0 || matchedNothing(result)) return;
     throw new DavitError(
       "unavailable",
-      `delete connections (conntrack -D ${filter.join(" ")}): ${result.stderr.trim()}`,
+      `cannot delete connections (conntrack -D ${filter.join(" ")}): ${result.stderr.trim()}`,
       {
         hint:
           result.exitCode === 127
-            ? "install the package conntrack on the host, or run davit upgrade, which does it"
+            ? "install the package 'conntrack' on the host, or run davit upgrade, which installs it"
             : "see the agent's log on the host",
       },
     );

@@ -47,7 +47,10 @@ export type FirewallDeps = {
   readonly log: Log;
   readonly conntrack: Conntrack;
   readonly antiSpoofing: AntiSpoofing;
-  /** Resolves the IPv4 address from which each node sends outside the mesh, by node id. */
+  /**
+   * Resolves each node's IPv4 address outside the mesh, by node id. These addresses are called the nodes' endpoints.
+   * They are unrelated to the endpoints of a service, which are its tasks.
+   */
   readonly endpointsOf: (nodes: readonly MeshNode[]) => Promise<ReadonlyMap<string, string>>;
 };
 
@@ -122,7 +125,8 @@ export class FirewallController implements NetworkController {
       this.#appliedRules = undefined;
       const tables = [FIREWALL_TABLE, ANTI_SPOOFING_TABLE].map((table) => `table ${table}\ndelete table ${table}\n`);
       const loadError = await host.load(tables.join(""));
-      if (loadError !== undefined) throw new DavitError("unavailable", `cannot remove the packet rules: ${loadError}`);
+      if (loadError !== undefined)
+        throw new DavitError("unavailable", `cannot remove the firewall rules: ${loadError}`);
       for (const argv of planDockerRuleRemoval(await host.readDockerFirewall())) {
         await host.mustRun("remove davit's rule from Docker's firewall", argv);
       }
@@ -188,7 +192,7 @@ export class FirewallController implements NetworkController {
     const differenceError = difference === undefined || difference === "" ? "" : await host.load(difference);
     if (differenceError !== undefined) {
       if (differenceError !== "")
-        log.warn("the packet rules were changed by another program: creating all of them again", {
+        log.warn("the firewall rules were changed by another program: creating all of them again", {
           reason: differenceError,
         });
       const loadError = await host.load(renderRuleset(nextRules));
@@ -285,7 +289,7 @@ export class FirewallController implements NetworkController {
       this.#resetBridgePolling();
     }
     if (tables.has(FIREWALL_TABLE)) return true;
-    log.warn("the packet rules were removed by another program: creating them again");
+    log.warn("the firewall rules were removed by another program: creating them again");
     return false;
   }
 
@@ -338,7 +342,7 @@ export class FirewallController implements NetworkController {
       try {
         await action(this.#view);
       } catch (error) {
-        this.#deps.log.warn("cannot check the packet rules", { reason: reasonOf(error) });
+        this.#deps.log.warn("cannot check the firewall rules", { reason: reasonOf(error) });
       }
     });
   }

@@ -55,7 +55,7 @@ export class LinuxHost implements FirewallHost {
     throw new DavitError(
       "unavailable",
       `cannot isolate the containers of this host from each other: net.bridge.bridge-nf-call-iptables is not 1${writeError === undefined ? "" : `: ${writeError}`}`,
-      { hint: "load the kernel's module br_netfilter on the host: modprobe br_netfilter" },
+      { hint: "load the kernel module 'br_netfilter' on the host: modprobe br_netfilter" },
     );
   }
 
@@ -92,7 +92,10 @@ export class LinuxHost implements FirewallHost {
     const result = await this.#run(["bridge", "-force", "-batch", "-"], { stdin: batch });
     // The command fails if a container exited meanwhile and its port is gone. The other ports are still set.
     if (result.exitCode === 0 || (await portsWithoutHairpin()).length === 0) return;
-    throw new DavitError("unavailable", `cannot let containers connect to themselves: ${result.stderr.trim()}`);
+    throw new DavitError(
+      "unavailable",
+      `cannot enable hairpin mode, which lets a container connect to its own service: ${result.stderr.trim()}`,
+    );
   }
 
   /**

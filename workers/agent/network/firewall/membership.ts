@@ -55,7 +55,7 @@ export function planMembership(view: NetworkView, servicePool: string): Membersh
   return { sets, chains };
 }
 
-/** Returns the name of the address set for a service that a policy lists as a client. */
+/** Returns the name of a caller's address set. A caller is a service that a policy lists as an allowed client. */
 export function callerSetName(serviceId: string): string {
   return objectName("caller", serviceId);
 }

@@ -51,7 +51,7 @@ export function nodeAddresses(view: NetworkView, facts: HostFacts): NodeAddresse
   if (self === undefined) {
     throw new DavitError(
       "unavailable",
-      `cannot create the packet rules: the coordinator's routes do not have ${view.node.nodeName} yet`,
+      `cannot create the firewall rules: the coordinator's routes do not include node ${view.node.nodeName} yet`,
       {
         hint: "the coordinator sends new routes when the node has joined. See davit node ls",
       },

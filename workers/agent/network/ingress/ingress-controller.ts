@@ -369,14 +369,14 @@ export class IngressController implements NetworkController {
     if (conflicts.length > 0) {
       this.#startError = conflicts.join(", ");
       return this.#addProblem(
-        `HTTP routes are not served on this node: ${conflicts.join(", ")}; stop it, or move it to another port`,
+        `HTTP routes are not served on this node: ${conflicts.join(", ")}; stop that program, or move it to another port`,
       );
     }
     try {
       await this.#context.unit.start();
       this.#reloadedAtMs = undefined;
     } catch (error) {
-      this.#startError = `the ingress proxy does not start: ${reasonOf(error)}`;
+      this.#startError = `the ingress proxy failed to start: ${reasonOf(error)}`;
       this.#addProblem(`HTTP routes are not served on this node: ${reasonOf(error)}`);
     }
   }

@@ -114,7 +114,7 @@ export class ProxyUnit {
     if (result.exitCode === 0) return undefined;
     if (result.exitCode === 127)
       throw new DavitError("unavailable", "cannot start the ingress proxy: this host has no HAProxy", {
-        hint: "install the package haproxy, or run davit node add again, which installs it",
+        hint: "install the package 'haproxy', or run davit node add again, which installs it",
       });
     const errorLines = `${result.stderr}${result.stdout}`.split("\n").filter((line) => !line.startsWith("[NOTICE]"));
     return errorLines.join("\n").trim();

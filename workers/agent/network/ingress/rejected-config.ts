@@ -92,7 +92,7 @@ export class RejectedConfig {
       ? [...certificateFiles].find(([, file]) => file === source.file)?.[0]
       : pool.backends.find(({ name }) => name === source?.name)?.route;
     if (source === undefined || subject === undefined) return this.#rejectNewItems(config, output);
-    const message = `${isCertificate ? "certificate" : "route"} ${subject} is left out: the proxy says: ${source.reason}`;
+    const message = `${isCertificate ? "certificate" : "route"} ${subject} is left out because the proxy rejected it: ${source.reason}`;
     this.#context.log.error("the ingress proxy rejected a route or certificate", { reason: message });
     this.#rejectionMessages.set(this.#identity(config, subject, isCertificate), message);
   }
@@ -104,9 +104,12 @@ export class RejectedConfig {
   #rejectNewItems(config: ServableConfig, output: string): void {
     const newItems = [...this.#identities(config)].filter(([identity]) => !this.#acceptedIdentities.has(identity));
     if (newItems.length === 0 || this.#acceptedIdentities.size === 0)
-      throw new DavitError("internal", `cannot check the ingress proxy's settings: ${output.slice(0, 500)}`);
+      throw new DavitError("internal", `the ingress proxy rejected its configuration: ${output.slice(0, 500)}`);
     for (const [identity, subject] of newItems)
-      this.#rejectionMessages.set(identity, `${subject} is left out: the proxy says: ${output.slice(0, 300)}`);
+      this.#rejectionMessages.set(
+        identity,
+        `${subject} is left out because the proxy rejected the latest changes: ${output.slice(0, 300)}`,
+      );
     this.#context.log.error("the ingress proxy rejected the latest changes", { reason: output.slice(0, 500) });
   }
 

@@ -301,8 +301,9 @@ function serversByBackend(
 }
 
 /**
- * Orders the commands. In a backend that is newly assigned to a route, the old servers are disabled first, because they
- * belong to another route. Elsewhere, new servers are enabled first.
+ * Splits the commands into those that run first (`before`) and the rest (`after`). In a backend that is newly assigned
+ * to a route, the old servers are disabled first, because they belong to another route. Elsewhere, new servers are
+ * enabled first.
  */
 function orderCommands(
   plans: readonly ServerCommands[],

@@ -52,7 +52,7 @@ export async function checkMachine(
   if ([...recordedIds, ...(await readLines(addressesFile))].some((value) => current.has(value))) return undefined;
   return (
     "this disk now runs on another machine with another address, so the host stays out of the mesh. " +
-    "If it replaces the node, run davit node update NODE --address ADDRESS. If it is a clone, run davit node add"
+    "If this machine replaces the node, run davit node update NODE --address ADDRESS. If it is a clone, run davit node add"
   );
 }
 

@@ -135,7 +135,10 @@ export class MeshController implements NetworkController {
     for (const path of [directory, this.#deps.wireguardDirectory]) await rm(path, { recursive: true, force: true });
   }
 
-  /** Starts the echo server for peers' measurements. A failure is only logged, because the mesh works without it. */
+  /**
+   * Starts the echo server, which other nodes use to measure their connection to this node. A failure is only logged,
+   * because the mesh works without it.
+   */
   async #startEchoServer(mesh: MeshRoutes, nodeId: string): Promise<void> {
     const self = mesh.nodes.find((node) => node.nodeId === nodeId);
     if (self === undefined) return;
@@ -203,7 +206,9 @@ export class MeshController implements NetworkController {
     throw new DavitError(
       "unavailable",
       `${ACTION}: ${MESH_LINK} did not appear: this kernel has no WireGuard, and wireguard-go does not run`,
-      { hint: `install wireguard-go (join the host again), then look at \`journalctl -u ${WIREGUARD_UNIT_NAME}\`` },
+      {
+        hint: `install wireguard-go by joining the host to the cluster again, then look at \`journalctl -u ${WIREGUARD_UNIT_NAME}\``,
+      },
     );
   }
 
@@ -256,7 +261,7 @@ export class MeshController implements NetworkController {
     } catch (cause) {
       throw new DavitError("unavailable", `${ACTION}: ${name.replaceAll("/", ".")} cannot be set to ${value}`, {
         hint: name.startsWith("net/bridge/")
-          ? "load br_netfilter (modprobe br_netfilter) and name it in /etc/modules-load.d"
+          ? "load br_netfilter (modprobe br_netfilter) and list it in /etc/modules-load.d"
           : `set it on the host: sysctl -w ${name.replaceAll("/", ".")}=${value}`,
         cause,
       });

@@ -79,7 +79,7 @@ async function withPipefail(container: Container, name: string, argv: readonly s
   for (const shell of PIPEFAIL_SHELLS)
     if ((await exec(container, [...shell, ":"])).exitCode === 0) return [...shell, text, ...args];
   container.warnings.push(
-    `a failure inside the pipe of ${name} would not be noticed, because the container has no shell with pipefail: write it without a pipe`,
+    `a failure inside the pipe of the '${name}' command would not be noticed, because the container has no shell with pipefail: write the command without a pipe`,
   );
   return argv;
 }
@@ -91,7 +91,7 @@ async function runHook(container: Container, name: string, argv: readonly string
     const output = lastLines(errorTail) || lastLines(stdout) || "it printed nothing";
     throw new DavitError("unavailable", `the command ${name} the backup failed with exit code ${exitCode}: ${output}`);
   }
-  if (errorTail.trim() !== "") container.notes.push(`${name} printed: ${lastLines(errorTail)}`);
+  if (errorTail.trim() !== "") container.notes.push(`the '${name}' command printed: ${lastLines(errorTail)}`);
 }
 
 /**

@@ -46,7 +46,7 @@ export async function storeRepository(path: string, { keyName, key, config }: Em
   if (stored.flat().length > 0)
     throw new DavitError(
       "conflict",
-      `${path} holds backups, but its file config is missing: put it back, or name another path`,
+      `${path} holds backups, but its file 'config' is missing: put it back, or name another path`,
     );
   // Delete the keys of an interrupted attempt. restic would try them first, and then fail to read the config.
   for (const name of await readdir(join(path, "keys"))) await rm(join(path, "keys", name));

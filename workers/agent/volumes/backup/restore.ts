@@ -112,10 +112,10 @@ async function ensureRoom(
   }
   const remedy =
     bytes - holeBytes <= roomBytes
-      ? "This restic fills the holes of sparse files: install restic 0.15 or newer as /usr/local/bin/restic"
+      ? "The installed restic restores sparse files at their full size: install restic 0.15 or newer as /usr/local/bin/restic"
       : "Free some space there; davit volume prune deletes old copies";
   const alternative = fitsAlone
-    ? ". Or scale the volume's services to 0 and add --delete-previous, which deletes its present data on that node for good"
+    ? ". Or scale the volume's services to 0 and add --delete-previous, which permanently deletes the volume's current data on that node"
     : "";
   throw new DavitError(
     "conflict",

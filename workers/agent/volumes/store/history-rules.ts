@@ -1,6 +1,7 @@
 // Contains the rules for a volume's history, which records where its data came from and whether it is the primary data,
-// a replica or stale. New data is first written to a temporary (staging) volume, and an activation then makes it the
-// volume's data. These rules also decide whether an activation may replace or delete the existing data. Pure.
+// a replica or stale. A history's `lineage` names the data's generation and the generations that it supersedes. New
+// data is first written to a temporary (staging) volume, and an activation then makes it the volume's data. These rules
+// also decide whether an activation may replace or delete the existing data. Pure.
 
 import {
   type DataHistory,

@@ -117,7 +117,10 @@ export class VolumeStore {
     }
     const target = await volumes.create(name, { ...request.labels, "davit.cluster": clusterId });
     if (!isPlain(target))
-      throw new DavitError("conflict", `volume ${name} has a driver or options here, so davit cannot replace its data`);
+      throw new DavitError(
+        "conflict",
+        `volume ${name} uses a non-local driver or the 'device' option on this node, so davit cannot replace its data`,
+      );
     await disk.deleteRetiredData(target);
     if (existing !== undefined && isDisposable(existing, request, staged.folder.isEmpty)) await disk.retireData(target);
     else if (existing !== undefined) await this.#setAside(existing, history, request.keepAs);

@@ -111,7 +111,7 @@ async function unpack(
 function noSpaceForBothError(): DavitError {
   return noSpaceError(
     "the archive does not fit beside the volume's data, so nothing was changed",
-    "free space on the node; davit volume prune deletes old copies. Or scale the volume's services to 0 and add --delete-previous (API: deletePrevious=1), which deletes the present data for good",
+    "free some space on the node; davit volume prune deletes old copies. Or scale the volume's services to 0 and add --delete-previous (API: deletePrevious=1), which permanently deletes the current data",
   );
 }
 

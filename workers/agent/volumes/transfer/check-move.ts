@@ -79,9 +79,13 @@ async function checkNoUnmanagedData(context: OperationContext, volume: string, i
   if (existing === undefined) return;
   const path = await dataPathOf(context, volume);
   if (isKnown || (await hasHistory(context.clusterId, existing)) || (await isEmpty(path))) return;
-  throw new DavitError("conflict", `a volume ${volume} exists there, with data that davit does not manage`, {
-    hint: `choose another node. Or, if that data is not needed, run docker volume rm ${volume} on that node, then move the volume again`,
-  });
+  throw new DavitError(
+    "conflict",
+    `a volume ${volume} exists on the target node, with data that davit does not manage`,
+    {
+      hint: `choose another node. Or, if that data is not needed, run docker volume rm ${volume} on that node, then move the volume again`,
+    },
+  );
 }
 
 async function isEmpty(path: string): Promise<boolean> {

@@ -15,9 +15,13 @@ export async function dataPathOf({ volumes }: VolumeHost, name: string): Promise
   if (volume === undefined)
     throw new DavitError("conflict", `volume ${name} does not exist on this node`, { hint: "see davit volume ls" });
   if (volume.driver === "local" && volume.options["device"] === undefined) return volume.path;
-  throw new DavitError("conflict", `volume ${name} has a driver or a device on this node, so davit cannot copy it`, {
-    hint: "copy the data yourself",
-  });
+  throw new DavitError(
+    "conflict",
+    `volume ${name} uses a non-local driver or the 'device' option on this node, so davit cannot copy it`,
+    {
+      hint: "copy the data yourself",
+    },
+  );
 }
 
 /** Returns the containers that can write to the volume, now or when they are resumed. */
