@@ -113,7 +113,7 @@ const DIRECT_KEYS = {
   external_links: keyRow("refused", "put both services on a common network", { merge: "texts" }),
   extra_hosts: keyRow(
     "engine",
-    "host-gateway is the task's node; containers reach only its published ports, 80 and 443",
+    "host-gateway is the task's node; containers can reach only that node's published ports and its ingress (ports 80 and 443)",
     {
       merge: "hosts",
       runtime: ["extraHosts", readExtraHosts],
@@ -206,7 +206,7 @@ const DIRECT_KEYS = {
   uts: keyRow("engine", "host", { runtime: ["utsMode", namespaceOf(["host"])] }),
   volumes: keyRow(
     "davit",
-    "named volumes keep their data on one node; absolute paths are on the node; davit copies files beside the Compose file to the nodes, and folders into a volume",
+    "named volumes keep their data on one node; absolute paths are on the node; for relative paths, davit copies a file to the nodes and a folder into a volume",
     { merge: "targets" },
   ),
   volumes_from: keyRow("refused", "name the volume in both services", { merge: "texts" }),

@@ -36,7 +36,7 @@ export const X_DAVIT_KEYS: KeyTable = {
       template: ["settleMs", durationOf],
     },
   ),
-  [`${PATTERN}.on_lease_lost`]: keyRow("davit", "keep; stop is not supported yet"),
+  [`${PATTERN}.on_lease_lost`]: keyRow("davit", "the value 'keep' is supported; 'stop' is not yet"),
   [`${PATTERN}.affinity`]: keyRow(
     "davit",
     "prefer nodes with tasks of these services; with required: true, use only such nodes",
