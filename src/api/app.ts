@@ -103,7 +103,7 @@ function createHandlers(deps: ApiDependencies): Handlers<Contract> {
 
 /**
  * Adds the middleware that runs before every endpoint: it authenticates the caller and limits concurrent requests.
- * Authorization and reading the body follow in bind.ts.
+ * After that, bind.ts checks authorization and reads the body.
  */
 function addAuthAndLimits(app: OpenAPIHono<ApiEnv>, deps: ApiDependencies): void {
   const { backend, options } = deps;

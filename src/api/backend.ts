@@ -60,8 +60,8 @@ export type NodeRemovalOptions = { readonly force: boolean; readonly volumes: bo
 
 export interface Backend {
   /**
-   * Returns the committed records and the current measurements. The returned maps can change, so do not use them across
-   * an await.
+   * Returns the cluster state: the committed records and the current measurements. The returned maps can change, so do
+   * not use them after an `await`.
    */
   world(): World;
   /** Returns the revision of the last commit. */
@@ -162,7 +162,7 @@ export interface Backend {
    * omitted.
    */
   volumeSizes(id: NodeId, names: readonly string[]): Promise<ReadonlyMap<string, number>>;
-  /** Returns those of the named volumes that a node does not have. */
+  /** Returns the volumes in `names` that the node does not have. */
   missingVolumes(id: NodeId, names: readonly string[]): Promise<readonly string[]>;
   /** Reads the data of a volume on a node as a tar archive. */
   readVolume(id: NodeId, volume: Volume): AsyncGenerator<Uint8Array, void>;

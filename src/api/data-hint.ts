@@ -68,9 +68,9 @@ function hintForSplitVolumes({ state }: World, volumes: readonly Volume[]): stri
 }
 
 /**
- * Returns the hint for a task that is blocked by outdated copies of its volumes. A volume whose data was abandoned has
- * no node. davit never starts a task on an outdated copy automatically, so such a volume needs a node that has no
- * outdated copy of it.
+ * Returns the hint for a task that is blocked by outdated copies of its volumes. After a volume's data is abandoned,
+ * the volume is not assigned to any node. It then needs a node that has no outdated copy of it, because davit never
+ * starts a task on an outdated copy automatically.
  */
 function hintForOldCopies({ state, presence }: World, volumes: readonly Volume[]): string | undefined {
   const pins = volumes.map((volume) => ({ volume, nodeIds: [], staleNodeIds: [], ...state.volumePin.get(volume.id) }));

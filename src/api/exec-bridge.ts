@@ -19,8 +19,8 @@ import type { ApiDependencies } from "./dependencies.ts";
 import type { SocketHandlers } from "./websocket.ts";
 
 /**
- * Limit for input that the agent has not read yet. Pasted text stays below the limit. Input that is piped into a
- * command can exceed it if the command does not read; the session then ends.
+ * Limit for input that the agent has not read yet. The session ends if the limit is exceeded. Pasted text stays below
+ * the limit, but piped input can exceed it if the command does not read its input.
  */
 const MAX_INPUT_BYTES = 16 * 1024 * 1024;
 /** A session may always buffer this much input, even if the caller's streams together exceed their limit. */

@@ -11,9 +11,12 @@ import type { ResolveImageResponse } from "../core/protocol/image-calls.ts";
 import type { Backend } from "./backend.ts";
 import { optionalField } from "./view-helpers.ts";
 
-/** The number of nodes that are asked for their local image. It limits the requests in a large cluster. */
+/**
+ * Maximum number of nodes that are asked whether they already have the image. This limits the requests in a large
+ * cluster.
+ */
 const MAX_INSPECTED_NODES = 32;
-/** The number of nodes that ask the registry. There are several, because not every node may reach it. */
+/** Maximum number of nodes that query the registry. Several nodes do so, because some may be unable to reach it. */
 const MAX_RESOLVING_NODES = 3;
 const LOCAL_IMAGE_REASON = "it was built or loaded on a node";
 

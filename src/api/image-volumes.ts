@@ -1,6 +1,5 @@
-// Finds the paths that an image declares with VOLUME and at which its service mounts nothing. Each new task gets an
-// empty volume there, so deployments warn about these paths. The coordinator does not have the images, so it asks the
-// agents.
+// Finds paths that an image declares with `VOLUME` but where the service mounts nothing. Each new task gets an empty
+// volume there, so deployments warn about these paths. The coordinator does not have the images, so it asks the agents.
 
 import { posix } from "node:path";
 import type { UnmountedVolumeView } from "../contract/images.ts";

@@ -116,7 +116,7 @@ function jobDetailView(world: World, service: Service): JobDetailView {
 
 /**
  * Builds the view of one run. `wanted` is the number of tasks that must complete, `tickAt` is the run's scheduled time,
- * and `missed` counts missed scheduled times.
+ * and `missed` is the number of scheduled times that were missed.
  */
 function runView(world: World, run: JobRun): RunView {
   const { state } = world;
@@ -169,8 +169,8 @@ export function jobProgress(world: World, service: Service, tasks: readonly Task
 }
 
 /**
- * Returns the newest active run that a user started, even if automatic runs were created or skipped since. Otherwise
- * returns the newest run.
+ * Returns the newest active run that a user started, even if a later automatic run was created or skipped. If there is
+ * no such run, returns the newest run.
  */
 function runToReport(runs: readonly JobRun[]): JobRun | undefined {
   return runs.findLast((run) => run.state === "running" && !isAutomaticRun(run)) ?? runs.at(-1);

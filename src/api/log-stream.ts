@@ -41,7 +41,10 @@ class LogReader {
   readonly #sink: EventSink;
   readonly #query: LogQuery;
   readonly #isSelected: (task: Task) => boolean;
-  /** For each task, the newest attempt whose log was read or is being read. */
+  /**
+   * For each task, the number of the newest attempt whose log was read or is being read. A task has a new attempt each
+   * time it restarts.
+   */
   readonly #attempts = new Map<string, number>();
   /** The timestamp of each task's last line. After a new attempt, reading resumes from there. */
   readonly #lastLineAt = new Map<string, string>();

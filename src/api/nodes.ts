@@ -206,7 +206,7 @@ function peerCheckView(from: Node, to: Node, measurement: PeerMeasurement): Peer
   };
 }
 
-/** Groups the tasks that should run on these nodes by node, in one pass over all tasks. */
+/** Returns, for each of these nodes, the tasks that should run on it. Makes one pass over all tasks. */
 function tasksByNode(world: World, nodes: readonly Node[]): ReadonlyMap<string | undefined, readonly Task[]> {
   const groups = new Map<string | undefined, Task[]>(nodes.map(({ id }) => [id, []]));
   for (const task of world.state.task.values()) if (task.desired === "running") groups.get(task.nodeId)?.push(task);
@@ -332,7 +332,7 @@ function addResources(a: ResourceAmounts, b: ResourceAmounts): ResourceAmounts {
   return { cpus: a.cpus + b.cpus, memoryBytes: a.memoryBytes + b.memoryBytes, generic };
 }
 
-/** Returns the fingerprint of a key in the form "type base64", as ssh-keygen shows it: "SHA256:…". */
+/** Returns a key's fingerprint as `ssh-keygen` shows it: "SHA256:…". `hostKey` has the form "type base64". */
 function fingerprintOf(hostKey: string): string {
   const blob = Buffer.from(hostKey.split(" ")[1] ?? "", "base64");
   return `SHA256:${createHash("sha256").update(blob).digest("base64").replace(/=+$/, "")}`;

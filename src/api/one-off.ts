@@ -21,7 +21,7 @@ type TerminalSize = { readonly cols: number; readonly rows: number };
 
 /**
  * Creates the one-off service and returns a stream of exec frames. It does not wait for the container, because pulling
- * an image can take minutes. Failures after the return are sent as error frames.
+ * an image can take minutes. Later failures are sent on the stream as error frames.
  */
 export async function openOneOff(
   deps: ApiDependencies,

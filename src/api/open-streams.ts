@@ -10,8 +10,8 @@ import { PerCallerLimit, MAX_STREAMS } from "./limits.ts";
 
 const TOKEN_CHECK_INTERVAL_MS = 1_000;
 /**
- * Buffer limit for all streams of one caller together. Each stream also has its own limit, but 64 unread streams must
- * not use a gigabyte.
+ * Buffer limit for all streams of one caller together. Each stream also has its own limit, but with only that limit, 64
+ * unread streams could use a gigabyte.
  */
 const MAX_BUFFERED_BYTES = 64 * 1_048_576;
 

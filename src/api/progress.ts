@@ -283,7 +283,7 @@ function convergedOutcome(
 
 /**
  * Returns a failure if the rollout has ended and waiting for the unhealthy tasks is pointless: the rollout continued
- * despite them, or they failed repeatedly. A task that was merely restarted is still waited for.
+ * despite them, or they failed repeatedly. If a task has only restarted, the CLI command keeps waiting for it.
  */
 function persistentFailureOutcome(world: World, summary: ServiceSummary, rollout: Rollout): Outcome | undefined {
   const { service, live, healthy, desired } = summary;
@@ -372,7 +372,7 @@ function waitsForPredecessor(world: World, task: Task): boolean {
   return isStopping(predecessor) && task.waitsFor === "task";
 }
 
-/** Whether some task is still starting, so that capacity may yet become free. */
+/** Whether some task is still starting. If so, capacity may still become free. */
 function hasStartingTask(world: World, { live, healthy }: ServiceSummary): boolean {
   return live.some(
     (task) =>

@@ -30,8 +30,8 @@ export class RoutePropagation {
   }
 
   /**
-   * Delays `done` until all connected nodes have applied the routes of the revision at which a service was first done.
-   * The timeout is the same as for deregistering a task.
+   * Keeps a service's `done` false until all connected nodes have applied its routes. The nodes must reach the revision
+   * at which the service was first seen to be done. The timeout is the same as for deregistering a task.
    */
   apply(observation: Observation, views: readonly ProgressView[]): readonly ProgressView[] {
     this.#isWaiting = false;

@@ -1,5 +1,5 @@
-// Starts the API's listeners: a Unix socket for its owner (mode 0600, no token needed) and a TCP port (token needed).
-// TCP listens on loopback unless configured otherwise.
+// Starts the API's listeners: a Unix socket that only its owner can use (mode 0600, no token needed) and a TCP port
+// (token needed). TCP listens on loopback unless configured otherwise.
 
 import { chmodSync, existsSync, mkdtempSync, renameSync, rmSync, unlinkSync } from "node:fs";
 import { join } from "node:path";

@@ -167,7 +167,7 @@ function replacementProblem({ state }: World, task: Task): ServiceView["problem"
   };
 }
 
-/** Returns the problem of a task that should run but has exited and will not be restarted, or that keeps failing. */
+/** Returns a problem if a task that should run has exited and will not be restarted, or if it keeps failing. */
 export function exitProblem(
   world: World,
   nowMs: number,
@@ -250,8 +250,8 @@ function hasProblem(world: World, task: Task, liveTasks: readonly Task[]): boole
 }
 
 /**
- * Whether the task counts as healthy although its agent reports that it is not listening. If `unresizedTo` is set, the
- * reason is about a failed change of resource limits instead.
+ * Whether the task counts as healthy although its agent warns, in `reason`, that it is not listening. Returns false if
+ * `unresizedTo` is set, because `reason` then describes a failed change of resource limits.
  */
 function hasWarning(status: TaskStatus | undefined): boolean {
   return status?.healthy === true && status.reason !== "" && status.unresizedTo === undefined;

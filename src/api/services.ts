@@ -172,7 +172,7 @@ export type ServiceSummary = {
   readonly serving: readonly Task[];
   readonly healthy: readonly Task[];
   readonly desired: number;
-  /** No task should run, and none is still stopping on a reachable node. */
+  /** True if the service has no live tasks, and no task is still stopping on a reachable node. */
   readonly isEmpty: boolean;
 };
 
@@ -195,8 +195,8 @@ export function summarizeService(world: World, service: Service, tasks: readonly
 }
 
 /**
- * False for a new task that is not promoted yet (canary or blue-green), and for an old task that is only kept for a
- * rollback.
+ * Whether the task belongs to the serving version. It is false for a new task that is not promoted yet (canary or
+ * blue-green), and for an old task that is only kept for a rollback.
  */
 function isServing(state: State, service: Service, version: ServiceVersion, task: Task): boolean {
   const rollout = state.rollout.get(service.id);

@@ -225,7 +225,10 @@ function applyGracePeriod(view: ProgressView, unschedulableSince: Map<string, nu
 
 type ChangeSignal = { readonly raise: () => void; readonly wait: (timeoutMs: number) => Promise<void> };
 
-/** Creates a change flag. `wait` resolves once the flag has been raised since the last wait, or after the timeout. */
+/**
+ * Creates a change flag. `wait` resolves when `raise` is called, or after the timeout. It resolves at once if `raise`
+ * was called since the last wait.
+ */
 function createChangeSignal(): ChangeSignal {
   let isRaised = false;
   let wake: (() => void) | undefined;

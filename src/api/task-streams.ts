@@ -1,5 +1,5 @@
-// Handles the WebSocket endpoints of `davit run`, `cp` and `port-forward`. Like exec, each needs the right to change
-// the stack, and is written to the audit log.
+// Handles the WebSocket endpoints of `davit run`, `davit cp` and `davit port-forward`. As with `davit exec`, each
+// request needs permission to change the stack and is recorded in the audit log.
 
 import type * as contract from "../contract/task-streams.ts";
 import { createOneOff, createOneOffFrom } from "../core/commands/one-off.ts";

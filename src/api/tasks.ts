@@ -77,8 +77,9 @@ export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
 }
 
 /**
- * Builds the view of one task. `unseenSince` is when its lost node was last seen, and `probeAnswer` is the last health
- * check response. `status.outage` is a failure that the agent detected while Docker was not responding.
+ * Builds the view of one task. If the task's node is lost, `unseenSince` is when the node was last seen. `probeAnswer`
+ * is the last health check response. `status.outage`, which `healthOf` reads, is a failure that the agent detected
+ * while Docker was not responding.
  */
 export function taskView(world: World, task: Task): TaskView {
   const { state } = world;

@@ -1,6 +1,7 @@
-// Handles GET /v1/watch, which streams the cluster's lists (nodes, services, tasks and so on), then their changes, and
-// resource usage. The lists are the same for every role, so they are built and compared once for all watchers; only
-// problems are filtered for tokens that are limited to a stack. Without watchers, nothing runs and no state is kept.
+// Handles `GET /v1/watch`. The stream first sends the cluster's lists (nodes, services, tasks and so on). After that,
+// it sends changes to the lists, and resource usage. The lists are the same for every role, so they are built and
+// compared once for all watchers. Only the list of problems is filtered, for tokens that are limited to a stack.
+// Without watchers, nothing runs and no state is kept.
 
 import type { ClusterProblem } from "../contract/status.ts";
 import type { UsageView } from "../contract/usage.ts";

@@ -17,7 +17,7 @@ export type ExpectedClaims = {
   readonly nowSeconds?: number;
   /** How long after `exp` the token is still accepted, to allow for rounding and network delay. Default: 0. */
   readonly leewaySeconds?: number;
-  /** The token must have been issued in this epoch. An epoch identifies one run of the coordinator. */
+  /** The epoch in which the token must have been issued. An epoch identifies one run of the coordinator. */
   readonly epoch?: Epoch;
   readonly challenge?: string;
 };

@@ -147,8 +147,8 @@ class CertificateOrder {
   }
 
   /**
-   * Creates the order. The server may not recognise the certificate to replace, or may have replaced it already. In
-   * that case this orders a new certificate without `replaces`.
+   * Creates the order. For a renewal, `replaces` names the old certificate. The server may not recognise that
+   * certificate, or may have replaced it already. In that case the order is sent again without `replaces`.
    */
   async #createOrder(directory: Directory, host: string): Promise<AcmeResponse> {
     const payload = { identifiers: [{ type: "dns", value: host }] };

@@ -5,7 +5,7 @@ import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { DavitError, type ErrorDetail, reasonOf } from "../core/model/errors.ts";
 import { hostProblem } from "../core/model/ingress.ts";
 
-/** Maximum size of the PEM. It must fit, with some surrounding text, into a single read by the nodes' proxies. */
+/** Maximum size of the PEM. The proxy on each node must receive the PEM and some surrounding text in a single read. */
 const MAX_PEM_BYTES = 14_000;
 
 export type InspectedCertificate = {

@@ -48,8 +48,8 @@ function argsBeforeSeparator(argv: readonly string[]): readonly string[] {
 }
 
 /**
- * Removes --host and --context with their values from the arguments. They can be anywhere before `--`, but after
- * `function deploy`, --host is that command's own flag. Throws `invalid_input` if one has no value.
+ * Removes `--host` and `--context` with their values from the arguments. They can be anywhere before `--`. `davit
+ * function deploy` has its own `--host` flag, which is not removed. Throws `invalid_input` if a flag has no value.
  */
 export function extractClusterFlags(argv: readonly string[]): {
   readonly flags: ClusterFlags;
@@ -92,7 +92,7 @@ function insertExecSeparator(argv: readonly string[]): readonly string[] {
   return [...argv.slice(0, index + 1), "--", ...argv.slice(index + 1)];
 }
 
-/** Returns the index of the first argument from `start` on that is neither a flag nor a flag's value. */
+/** Returns the index of the first argument that is neither a flag nor a flag's value. The search begins at `start`. */
 function skipFlags(argv: readonly string[], start: number): number {
   let index = start;
   while (argv[index]?.startsWith("-") === true && argv[index] !== "--")

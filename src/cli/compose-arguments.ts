@@ -100,7 +100,8 @@ export function moveGlobalFlags(args: readonly string[]): readonly string[] {
       ...[...moved.flat(), ...withoutPullValue(rest)].map((arg) => arg.replace(/^--project-name(?==|$)/, "--name")),
     ];
   if (!PROJECT_COMMANDS.includes(command) && command !== "stack rollback") return args;
-  // Except for run, these commands act on the deployed services, whichever profile they came from.
+  // Only `davit run` needs `--profile`. The other commands act on the deployed services, whichever profile they came
+  // from.
   const kept = moved.filter(([flag]) => flag !== "--profile" || command === "run");
   return [...words, ...kept.flat(), ...separateValues(rest)];
 }

@@ -167,8 +167,8 @@ export async function findStackName(context: CliContext, flags: ComposeFlags): P
 }
 
 /**
- * Makes the cluster named in this folder's Compose file the default for every command. So the user can run the commands
- * that davit suggests in its hints without adding --context.
+ * If this folder's Compose file names a cluster, that cluster becomes the default for every command. The user then need
+ * not add `--context` to the commands that davit suggests in its hints.
  */
 export async function preferFolderContext(context: CliContext): Promise<void> {
   try {

@@ -34,7 +34,10 @@ export interface Terminal {
 }
 
 export interface CliContext extends CommandContext {
-  /** run.ts strips escape sequences from text written to these streams. */
+  /**
+   * The process's output streams and exit code. The code in `run.ts` strips escape sequences from text written to these
+   * streams.
+   */
   readonly process: CommandContext["process"] & {
     readonly stdout: { write(text: string): void };
     readonly stderr: { write(text: string): void };

@@ -1,6 +1,6 @@
-// Opens the dashboard's login link in the user's browser. All users of a machine can read process arguments, so the
-// browser gets the path of a private file that redirects to the link. The file is in the home directory, because
-// sandboxed browsers can read neither /tmp nor hidden folders.
+// Opens the dashboard's login link in the user's browser. The link is not passed as an argument, because every user of
+// a machine can see a process's arguments. Instead, the browser gets the path of a private file that redirects to the
+// link. The file is in the home directory, because sandboxed browsers can read neither `/tmp` nor hidden folders.
 
 import { spawn } from "node:child_process";
 import { rmSync, writeFileSync } from "node:fs";

@@ -83,7 +83,8 @@ async function loadUpload(context: CliContext, { name, compose, variables, files
 }
 
 /**
- * A path that was not uploaded is reported as an error, not as missing: a missing folder would become an empty volume.
+ * Returns a function that reads the uploaded files. Any other path gives the result `failed`, not `missing`, because a
+ * missing folder would become an empty volume.
  */
 function uploadedFileReader(files: Upload["files"]): ReadFile {
   return (path) => {

@@ -9,7 +9,7 @@ type GroupHelp = Pick<RouteMap<CliContext>, "brief" | "fullDescription" | "getAl
 type Flag = NonNullable<CommandHelp["parameters"]["flags"]>[string];
 type Row = readonly [name: string, text: string];
 
-/** Flags that every command has. run.ts removes --host and --context before the parser runs. */
+/** Flags that every command has. The code in `run.ts` removes `--host` and `--context` before the parser runs. */
 const COMMON_FLAGS: readonly Row[] = [
   ["   --host ADDRESS", "the coordinator, such as ssh://user@host (default: DAVIT_HOST, or the current context)"],
   ["   --context NAME", "the cluster, by its name in davit context ls (default: DAVIT_CONTEXT)"],

@@ -1,4 +1,4 @@
-// Parses label and environment variable arguments. For labels, key=value sets one and key- removes it. Pure.
+// Parses label and environment variable arguments. `key=value` sets a label, and `key-` removes it. Pure.
 
 import { DavitError } from "../core/model/errors.ts";
 
@@ -13,7 +13,9 @@ export function parseLabels(texts: readonly string[]): Readonly<Record<string, s
   return labels;
 }
 
-/** Parses key=value and key- arguments. Labels to remove get the value null. Throws `invalid_input`. */
+/**
+ * Parses `key=value` and `key-` arguments. A label that is to be removed gets the value `null`. Throws `invalid_input`.
+ */
 export function parseLabelChanges(texts: readonly string[]): Readonly<Record<string, string | null>> {
   const changes: Record<string, string | null> = {};
   for (const text of texts) {
@@ -26,8 +28,8 @@ export function parseLabelChanges(texts: readonly string[]): Readonly<Record<str
 }
 
 /**
- * Parses NAME=value arguments to set and names to remove. Variables to remove get the value null. Throws
- * `invalid_input`.
+ * Parses changes to environment variables. Each of the `assignments` has the form `NAME=value`. Each name in
+ * `namesToRemove` gets the value `null`. Throws `invalid_input`.
  */
 export function parseVariables(
   assignments: readonly string[],

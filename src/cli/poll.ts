@@ -1,6 +1,7 @@
 // Helpers for commands that wait. `poll` repeats a request until the result is final or the timeout expires.
-// `waitForChange` adds progress lines, retries while the coordinator restarts, and Ctrl-C handling that stops only the
-// waiting. wait.ts reads a stream instead of polling, but shares the Ctrl-C and retry helpers.
+// `waitForChange` also prints progress lines and retries while the coordinator restarts. There, Ctrl-C stops the
+// waiting but not the operation. The code in `wait.ts` reads a stream instead of polling, but shares the Ctrl-C and
+// retry helpers.
 
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { type CliContext, printInfo, delay } from "./context.ts";

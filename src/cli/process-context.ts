@@ -24,8 +24,8 @@ export function createProcessContext(
   let client: Promise<DavitClient> | undefined;
   const isTerminal = process.stderr.isTTY && process.env["TERM"] !== "dumb";
   return {
-    // A substitute for the real `process`, which stores the exit code in one byte and so cannot hold stricli's negative
-    // codes.
+    // This object replaces the real `process`. The real one stores its exit code in one byte, so it cannot hold the
+    // negative codes of the argument parser (stricli).
     process: { stdout: { write: (text) => void writeOut(text) }, stderr: process.stderr, exitCode: null },
     env: process.env,
     cwd: process.cwd(),

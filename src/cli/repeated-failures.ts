@@ -14,12 +14,12 @@ export class RepeatedFailures {
   readonly #versionByService: ReadonlyMap<string, number>;
   readonly #streakByTask = new Map<string, FailureStreak>();
 
-  /** Counts only tasks of these versions, because the tasks that an update replaces may have been failing before it. */
+  /** Only tasks of the given versions are counted. The old tasks may already have been failing before the update. */
   constructor(versionByService: ReadonlyMap<string, number>) {
     this.#versionByService = versionByService;
   }
 
-  /** Counts new failures, and returns the progress with each service that keeps failing marked as failed. */
+  /** Counts new failures and returns the progress. A service that keeps failing is marked as failed in the result. */
   apply(progress: readonly ProgressView[]): readonly ProgressView[] {
     return progress.map((service) => {
       // A task may crash only because a service that it calls is not ready yet.

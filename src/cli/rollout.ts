@@ -64,7 +64,7 @@ function formatTimeUntil(timestamp: string, nowMs: number): string {
 
 const positional = oneService("SERVICE", "name, ID or start of the ID");
 
-/** davit rollout pause, resume, abort and promote SERVICE */
+/** davit rollout pause SERVICE */
 const rolloutPause = buildCommand<Readonly<Record<never, never>>, [string], CliContext>({
   docs: {
     brief: "pause a rollout: finish the tasks that are being updated, then wait; its timeouts are suspended",

@@ -1,5 +1,5 @@
-// Waits for services to converge and shows their progress. Stops at convergence, failure, timeout or Ctrl-C, and prints
-// what the user can do next.
+// Waits for services to converge (reach their desired state) and shows their progress. The wait also ends on a failure,
+// a timeout or Ctrl-C. Then it prints what the user can do next.
 
 import type { ServiceView } from "../contract/services.ts";
 import type { ProgressView } from "../contract/system.ts";
@@ -265,9 +265,9 @@ function timeoutError({ timeoutMs }: WaitOptions, lastProgress: readonly Progres
 }
 
 /**
- * Throws if a service has failed; otherwise prints the next steps. In the state "trial", new tasks run beside the old
- * tasks until they are promoted. In "switched", the new tasks get the traffic and the old tasks are kept for a
- * rollback. "watching" is the monitor period after an update.
+ * Throws if a service has failed; otherwise prints the next steps. In the state `trial`, new tasks run beside the old
+ * tasks until the new ones are promoted. In the state `switched`, the new tasks get the traffic, and the old tasks are
+ * kept for a rollback. In the state `watching`, davit monitors the service after an update.
  */
 function reportOutcome(context: CliContext, progress: readonly ProgressView[], options: WaitOptions): void {
   const failedServices = progress.filter((service) => service.done && !service.ok);

@@ -34,8 +34,8 @@ const BACKUP_TIMEOUT_MS = 120_000;
 const EXPORT_TIMEOUT_MS = 60_000;
 
 /**
- * Timeout for listing a volume's backups. It is longer than the default, because the node queries another machine and
- * may have to install restic first.
+ * Timeout for listing a volume's backups (snapshots). It is longer than the default, because the node queries another
+ * machine and may have to install the backup tool `restic` first.
  */
 const SNAPSHOTS_TIMEOUT_MS = 120_000;
 const ROUTES_THAT_LIST_SNAPSHOTS: ReadonlySet<string> = new Set([
@@ -65,8 +65,8 @@ export function createClient(target: ClientTarget, options: ClientOptions = {}):
 }
 
 /**
- * Returns the list, or an empty list on `not_found`, because a coordinator that runs davit 0.1.0 lacks some list
- * endpoints.
+ * Returns the result of a list request. A `not_found` error becomes an empty list, because a coordinator that runs
+ * davit 0.1.0 lacks some list endpoints.
  */
 export async function listIfSupported<View>(request: Promise<readonly View[]>): Promise<readonly View[]> {
   try {

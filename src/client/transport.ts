@@ -24,8 +24,8 @@ export type ClientTarget =
 
 export type ClientOptions = {
   /**
-   * Timeout for the response headers (default: 10 s). After them, a stream stays open as long as the server keeps it
-   * alive.
+   * Timeout for the response headers (default: 10 s). After the headers have arrived, a stream stays open as long as
+   * the server keeps it alive.
    */
   readonly connectTimeoutMs?: number;
   /** Appears in the server's log and audit trail, for example "davit/1.2.3". */

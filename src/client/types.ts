@@ -14,8 +14,8 @@ export type LogQuery = {
   readonly since?: string;
 };
 /**
- * Applies the change only if the record's index (its ETag) still has this value. Otherwise the call fails with
- * `out_of_sequence`.
+ * With `ifMatch`, the change is applied only if the record's `index` field (its ETag) still has this value. Otherwise
+ * the call fails with `out_of_sequence`.
  */
 export type IfMatch = { readonly ifMatch?: number };
 

@@ -121,7 +121,10 @@ class FrameDecoder {
     return true;
   }
 
-  /** Reassembles fragmented messages. Control frames may arrive between fragments and are never fragmented. */
+  /**
+   * Reassembles fragmented messages. `isFinal` marks the last fragment of a message. Control frames may arrive between
+   * fragments and are never fragmented.
+   */
   #deliver(isFinal: boolean, opcode: number, payload: Uint8Array): void {
     if (opcode >= OPCODE.close) {
       this.#onMessage(opcode, payload);

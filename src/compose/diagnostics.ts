@@ -1,6 +1,6 @@
 // Prepares problems and warnings for display. It drops errors that are only a consequence of a failed variable
-// interpolation. It reports a problem in a YAML anchor once, however often the anchor is used. If unset variables
-// caused a bad value, it names them. Pure.
+// interpolation. A problem in a YAML anchor is reported only once, even if the anchor is used many times. If unset
+// variables caused a bad value, the message names them. Pure.
 
 import type { VariableTrail } from "./tree/interpolate.ts";
 import { locationKey, type Problem, renderProblem, sortProblems } from "./tree/node.ts";
@@ -57,8 +57,8 @@ function withUnsetVariables(
 }
 
 /**
- * If the problem's line contains a Unicode space that looks like a normal space, names it in the message. Such a space
- * is usually the cause.
+ * Adds a note to the message if the problem's line contains a Unicode space that looks like a normal space. Such a
+ * space is usually the cause.
  */
 function withUnicodeSpace(problem: Problem, { unicodeSpaces: spaces }: VariableTrail): Problem {
   const cause = spaces.get(problem.at.file)?.get(problem.at.line);

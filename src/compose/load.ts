@@ -253,7 +253,7 @@ function toResult(
   };
 }
 
-/** Adds the stack name as the variable COMPOSE_PROJECT_NAME. */
+/** Returns the project's directory and variables. The stack name is added as the variable `COMPOSE_PROJECT_NAME`. */
 function projectOf({ directory, variables }: LoadInput, name: string): Project {
   return {
     directory,
@@ -276,8 +276,8 @@ function firstFileStart({ files }: LoadInput): SourceLocation {
 }
 
 /**
- * Resolves the stack name, which interpolation needs. Precedence: --name, COMPOSE_PROJECT_NAME, `name:` of the last
- * file, the directory name.
+ * Returns the stack name, which is needed before variables can be interpolated. The first of these that is set is used:
+ * `--name`, `COMPOSE_PROJECT_NAME`, `name:` in the last file that has one, the directory name.
  */
 function readName(reader: Reader, input: LoadInput, assembler: Assembler): string {
   const { name: flagName, files, directory, variables } = input;

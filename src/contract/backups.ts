@@ -12,7 +12,7 @@ export const volumeBackupSchema = z
   .object({
     /** The repository that stores the backups. Absent if none is set yet. */
     repository: optional(text),
-    /** The last backup: its time, its id (`snapshot`) and its size (`bytes`). Absent if there is none. */
+    /** The time of the last backup. The next two fields hold its id and size. All are absent if there is no backup. */
     lastAt: optional(timestamp),
     snapshot: optional(text),
     bytes: optional(integer),

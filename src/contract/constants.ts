@@ -1,5 +1,5 @@
-// Defines the constants and limits that the schemas share with the rest of the code. This file imports no package, so
-// the agent and the CLI can load it at run time; they import only types from the rest of the contract.
+// Defines the constants and limits that the API schemas share with the rest of the code. This file imports no package,
+// so the agent and the CLI can load it at run time. From the other files in `src/contract`, they import only types.
 
 export const NODE_CONDITIONS = ["engine", "disk", "memory", "mesh", "ingress"] as const;
 export const DEPENDENCY_CONDITIONS = ["service_started", "service_healthy", "service_completed_successfully"] as const;
@@ -69,7 +69,7 @@ export const ROLLOUT_STATES = [
 export type RolloutState = (typeof ROLLOUT_STATES)[number];
 
 /**
- * The specific cause of an error that a client can react to, for example by asking for a password. Most errors have no
+ * The specific cause of an error. A client can react to it, for example by asking for a password. Most errors have no
  * kind. Kinds are part of the public API, like error codes.
  */
 export type ErrorKind =

@@ -53,7 +53,7 @@ const folderMountSchema = z.strictObject({
   name: text,
   target: text,
   /**
-   * Ids of the `ConfigFile`s that, concatenated in this order, hold the folder's contents (see
+   * Ids of the `ConfigFile` records that hold the folder's contents. Their data is concatenated in this order (see
    * core/model/folder-contents.ts).
    */
   parts: texts,
@@ -98,7 +98,7 @@ const mountSchema = z.discriminatedUnion("kind", [
 ]);
 export type Mount = Infer<typeof mountSchema>;
 
-/** The content of a config. It is stored once, however often it is mounted. */
+/** The content of a config. Only one copy is stored, even if the config is mounted many times. */
 export const configFileSchema = z.strictObject({
   /** SHA-256 of the contents in hex. */
   id: z.string().length(64),

@@ -12,7 +12,7 @@ const stack = optional(z.string().min(1).max(255));
 const imageSchema = z
   .object({
     name: text,
-    /** If set, the name refers to this image only within this stack. */
+    /** If set, the image's name applies only within this stack. */
     stack: optional(text),
     /** The image reference that service specifications and container engines use. */
     reference: text,

@@ -84,8 +84,8 @@ const certificateSchema = z
     source: z.enum(["acme", "internal", "own"]),
     hosts: z.array(text),
     /**
-     * `valid`: a certificate exists. `waiting`: it has been requested. `failing`: it could not be issued. `trouble`,
-     * below, is the last error.
+     * `valid`: a certificate exists. `waiting`: it has been requested. `failing`: it could not be issued, and the field
+     * `trouble` holds the last error.
      */
     state: certificateStateSchema,
     issuer: optional(text),

@@ -17,7 +17,8 @@ const runSchema = z
     createdAt: timestamp,
     endedAt: optional(timestamp),
     /**
-     * The run's scheduled time. `missed` counts the earlier scheduled times that were missed; this run replaces them.
+     * The run's scheduled time. The next field counts the earlier scheduled times that were missed. This run replaces
+     * the missed runs.
      */
     tickAt: optional(timestamp),
     missed: optional(integer),

@@ -54,8 +54,8 @@ const nodeSchema = z
      */
     refusal: optional(text),
     /**
-     * True if the node's routes (its network configuration) have been out of date for too long. Before a task stops, it
-     * waits a limited time for all nodes to update their routes. "Too long" means longer than that time.
+     * True if the node's routes (its network configuration) have been out of date for longer than a time limit. The
+     * limit is the time that a stopping task waits for all nodes to update their routes.
      */
     routesStale: z.boolean(),
     unseenSince: optional(timestamp),
@@ -97,7 +97,7 @@ const peerCheckSchema = z
   .object({
     from: text,
     to: text,
-    /** The address outside the mesh to which packets for the other node are sent. */
+    /** The other node's address outside the mesh. Packets for that node are sent to this address. */
     endpoint: text,
     verdict: z.enum(["good", "poor", "bad"]),
     /** The problem that was found. Empty if there is none. */
@@ -109,7 +109,7 @@ const peerCheckSchema = z
     latencyMs: optional(z.number()),
     /** The fraction of small packets that got no reply, from 0 to 1. */
     loss: z.number(),
-    /** The size in bytes of the largest packets. `carriesFullPackets` says whether they arrive. */
+    /** The maximum packet size in bytes. The next field says whether packets of this size arrive. */
     mtu: integer,
     carriesFullPackets: z.boolean(),
     /** The one-way throughput of a single connection. Absent unless it was requested and the measurement succeeded. */

@@ -25,7 +25,7 @@ const rolloutSchema = z
      */
     phase: rolloutStateSchema,
     isUnderWay: z.boolean(),
-    /** True if the rollout continues only when a user promotes it. In `progress`, below, `of` is the total. */
+    /** True if the rollout continues only when a user promotes it. */
     waitsForPromotion: z.boolean(),
     message: text,
     progress: optional(z.object({ done: integer, of: integer })),
@@ -43,7 +43,7 @@ export type RolloutView = Infer<typeof rolloutSchema>;
 /** A version is `stable` once it was fully rolled out and its monitor period passed without a failure. */
 const versionSchema = z.object({
   version: integer,
-  /** The service should run this version. After a failed update, its tasks may still run another one. */
+  /** True if the service should run this version. After a failed update, its tasks may still run another one. */
   isCurrent: z.boolean(),
   /** The number of running tasks with this version. */
   running: optional(integer),

@@ -143,9 +143,9 @@ const templateSchema = z.strictObject({
    */
   settleMs: durationMs,
   /**
-   * What a node does with the task when it is cut off from the coordinator and its lease expires. `keep` leaves the
-   * task running. `stop` stops it, so that a replica never runs twice; this value is rejected until nodes have a
-   * watchdog that enforces it.
+   * What a node does with the task when the node is cut off from the coordinator and the lease expires. `keep` leaves
+   * the task running. `stop` stops the task, so that two copies of a replica never run at the same time. davit rejects
+   * `stop` until nodes have a watchdog that enforces it.
    */
   onLeaseLost: z.enum(["keep", "stop"]),
   /** Only with `onLeaseLost: stop`: how long a node runs the task without a lease renewal. Default: 60 s. */
@@ -164,7 +164,7 @@ export const jobSpecSchema = z.strictObject({
    * a schedule.
    */
   after: texts,
-  /** The concurrency policy, for a run that is due while another is in progress. */
+  /** What to do if a run is due while another run is in progress. */
   overlap: z.enum(["forbid", "allow", "replace"]),
   /** How long after its scheduled time a run may still start. A later run is skipped. */
   startingDeadlineMs: durationMs,
@@ -323,14 +323,14 @@ const volumeSpecSchema = z.strictObject({
    * volumes. If absent, all replicas share this volume.
    */
   perReplica: optional(z.literal(true)),
-  /** Keep a volume replica: a recent copy of the data on another node. */
+  /** Keeps a second, recent copy of the data on another node. */
   copy: optional(
     z.strictObject({
       /** The time between the end of one sync and the start of the next. Default: 5 minutes. */
       everyMs: optional(durationMs),
       /**
        * The maximum replication lag for automatic failover. If the volume's node is lost and the lag is within this
-       * limit, services fail over to the volume replica. If absent, a user decides.
+       * limit, services switch to the second copy. If this field is absent, a user decides.
        */
       promoteMs: optional(durationMs),
     }),

@@ -131,7 +131,8 @@ const serviceFields = {
   /** The reasons why tasks have no node, most frequent first. */
   waiting: z.array(text),
   /**
-   * Why the service is not running correctly, what to do, and an affected task. Absent while tasks are merely starting.
+   * The reason why the service is not running correctly, with a hint and the ID of an affected task. Absent while tasks
+   * are merely starting.
    */
   problem: optional(
     z.object({

@@ -71,9 +71,9 @@ const clusterProblemSchema = z
   ])
   .openapi("ClusterProblem");
 /**
- * A problem of the cluster. Programs should rely on `kind` and its fields; the texts are for people and may change.
- * Presence "silent" means that a node is not responding but does not count as lost yet. "service_adopted" means that
- * the service's version was rebuilt from its running tasks during a restore.
+ * A problem of the cluster. Programs should rely on `kind` and the fields of that kind. The texts are for people and
+ * may change. The `presence` value `silent` means that a node is not responding but does not count as lost yet. The
+ * kind `service_adopted` means that the service's version was rebuilt from its running tasks during a restore.
  */
 export type ClusterProblem = Infer<typeof clusterProblemSchema>;
 

@@ -1,5 +1,5 @@
-// Defines the WebSocket endpoints that run a one-off container, copy files, and connect to a container's port. They use
-// the frames of the exec endpoint.
+// Defines the WebSocket endpoints that run a one-off container, copy files, and connect to a container's port. Their
+// messages have the same frame format as those of the `exec` endpoint (`execInTask` in tasks.ts).
 
 import { z } from "@hono/zod-openapi";
 import { booleanParam, endpoint, integerParam } from "./endpoint.ts";

@@ -15,8 +15,8 @@ const volumeSchema = z
     driver: text,
     external: z.boolean(),
     /**
-     * For a per-replica volume: the names of the replicas' own volumes; this volume itself has no data. Absent for
-     * other volumes, or if none exist yet.
+     * Set if each replica of a service gets its own volume. The field lists the names of those volumes, and this volume
+     * itself has no data. Absent until one of those volumes exists.
      */
     replicas: optional(z.array(text)),
     /** Set if the volume belongs to one replica of a service: the number of that replica. */
@@ -91,8 +91,8 @@ const volumeSchema = z
         /** Set if `deletePrevious` was given, and the previous data had to be deleted. */
         isPreviousDataDeleted: optional(z.literal(true)),
         /**
-         * Set if all files in the archive are inside one top-level folder: its name. That folder is kept in the volume,
-         * not stripped.
+         * The name of the archive's top-level folder, if all files are inside that one folder. The folder is kept in
+         * the volume, not stripped.
          */
         leadingFolder: optional(text),
       }),
@@ -126,8 +126,8 @@ const volumeDeletionSchema = z
     /** Set if the volume still exists and only its stale data is deleted. Absent if the volume was removed. */
     isKept: optional(z.literal(true)),
     /**
-     * Set if `volume` names a Docker volume with incomplete data. Such data is left over after a move or a restore has
-     * ended, or after davit has stopped keeping a second copy there.
+     * Set if `volume` names a Docker volume with incomplete data. Such data is left on a node after a move or a restore
+     * has ended, or after davit has stopped keeping a second copy on that node.
      */
     isPartial: optional(z.literal(true)),
     askedAt: z.iso.datetime(),

@@ -21,19 +21,19 @@ import { KeyRotationController } from "./keys/key-rotation-controller.ts";
 import { createTrust, signersOf, type Trust } from "./keys/trust.ts";
 
 /**
- * The coordinator's state after startup. `queue` holds the loaded state and commits changes to it. `chain` lists the
- * runs of the coordinator so far. Each run is called an epoch and has a sequence number.
+ * The coordinator's state after startup. `queue` holds the loaded state and commits changes to it. Each start of the
+ * coordinator begins a new epoch, which has a sequence number. `chain` lists all epochs so far.
  */
 export type InitializedState = {
   readonly queue: CommitQueue;
   readonly chain: EpochChain;
-  /** The current run of the coordinator. It is the newest entry in `chain`. */
+  /** The current epoch. It is the newest entry in `chain`. */
   readonly epoch: Epoch;
 };
 
 /**
- * Starts a new epoch and commits missing initial records, such as the cluster's keys. The returned queue accepts all
- * later changes.
+ * Starts a new epoch and commits missing initial records, such as the cluster's keys. All later changes go through the
+ * returned queue.
  */
 export async function initializeState(input: {
   readonly store: Store;

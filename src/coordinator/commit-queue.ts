@@ -31,7 +31,7 @@ export type CommitResult<Result> = {
 
 export type CommitListener = (changes: readonly Change[], revision: number, events: readonly DavitEvent[]) => void;
 
-/** Maximum number of mutations in one transaction. If one precondition fails, all of them fail. */
+/** Maximum number of mutations in one transaction. If one precondition fails, all mutations in the transaction fail. */
 const MAX_BATCH_SIZE = 64;
 /**
  * Maximum number of pending mutations. Further ones are rejected, so that a slow disk causes errors instead of

@@ -1,5 +1,5 @@
-// Wires together the commit queue, the controllers and the node sessions, as in the diagram in docs/internals.md. It
-// makes no decisions itself. `votes` records which nodes have accepted or refused this coordinator.
+// Wires together the commit queue, the controllers and the node sessions, as in the diagram in docs/internals.md. This
+// module makes no decisions itself. Nodes can accept or refuse a coordinator, and their answers are called votes.
 
 import type { CoordinatorPause } from "../core/lease/acceptance.ts";
 import { isLost, nodesBehind } from "../core/facts/nodes.ts";
@@ -64,7 +64,7 @@ type AppliedRevisions = { readonly byLiveNodes: number; readonly byAllNodes: num
 
 export class Coordinator {
   readonly context: ControllerContext;
-  /** The controllers that also run in the simulator, in start order. */
+  /** The controllers, in start order. This list has only those that run both in production and in the simulator. */
   readonly controllers: readonly Controller[];
   readonly #input: CoordinatorInput;
   readonly #metrics = new Map<NodeId, NodeMetrics>();
@@ -213,8 +213,8 @@ export class Coordinator {
   }
 
   /**
-   * Returns why the coordinator is paused, or undefined if it is not. It pauses all changes while too few nodes accept
-   * it.
+   * Returns why the coordinator is paused, or undefined if it is not paused. The coordinator pauses all changes while
+   * too few nodes accept it.
    */
   coordinatorPauseOf(id: NodeId): CoordinatorPause | undefined {
     return this.#votes.coordinatorPauseOf(id);

@@ -1,6 +1,5 @@
-// Sets up the coordinator's operations on hosts, over SSH and through agents: joins, upgrades, removals, volume and
-// image handling, and calls such as logs and exec. An input named `hosts` is the client that a controller uses to send
-// requests to the nodes.
+// Sets up the operations that the coordinator runs on hosts, over SSH and through agents. They cover joins, upgrades,
+// removals, volumes, images, and calls such as `logs` and `exec`.
 
 import { clusterOf } from "../core/facts/nodes.ts";
 import { hasVolumeOperations } from "../core/facts/volume-transfers.ts";

@@ -1,6 +1,6 @@
-// Warns when `davit up` runs on a machine that already has a coordinator installed as a system service. Each
-// coordinator has its own cluster. The CLI prefers the user's own socket, so commands would reach the new coordinator
-// instead of the installed one. Pure.
+// Builds the warning that `davit up` shows on a machine that already has a coordinator installed as a system service.
+// Each coordinator has its own cluster. The CLI prefers the user's own socket, so commands would reach the new
+// coordinator instead of the installed one.
 
 import { resolve } from "node:path";
 import { INSTALLED_DATA_DIR } from "../ssh/paths.ts";

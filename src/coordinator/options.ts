@@ -27,7 +27,7 @@ export type UpOptions = {
     readonly email?: string;
     /** PEM file with the CA certificate of the ACME server. */
     readonly caFile?: string;
-    /** Program that sets the DNS records for dns-01. */
+    /** Program that sets the DNS records for the ACME challenge `dns-01`. */
     readonly dnsHook?: string;
   };
   readonly logLevel: (typeof LOG_LEVELS)[number];

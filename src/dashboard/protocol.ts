@@ -56,8 +56,8 @@ export type Upload = {
   /** Files next to the Compose file; `data` is base64. */
   readonly files: readonly { readonly name: string; readonly data: string }[];
   /**
-   * Set once the user has confirmed the plan; `index` is the stack's revision number that the plan was based on. If
-   * absent, the deploy is a dry run.
+   * Set after the user has confirmed the plan. Without it, the deploy is a dry run. `index` is the revision number of
+   * the stack at the time of the plan.
    */
   readonly confirmed?: { readonly index: number | undefined };
 };

@@ -37,8 +37,9 @@ export class Tab {
   }
 
   /**
-   * Handles a message from the page. It opens a call ("ask" is a single API request, "follow" an event stream) or
-   * controls one ("more" requests the next batch, "keys" is shell input). Throws if the message violates the protocol.
+   * Handles a message from the page. A message either opens a call or controls an open one. For example, "ask" makes a
+   * single API request, "follow" opens an event stream, "more" requests the next batch, and "keys" carries shell input.
+   * Throws if the message violates the protocol.
    */
   receive(message: PageMessage): void {
     const openCall = this.#calls.get(message.id);

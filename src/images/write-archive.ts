@@ -1,6 +1,6 @@
-// Writes an image archive for `docker load`. Both of Docker's image stores can read it: it has a manifest.json for the
-// classic store, and an OCI layout for containerd. If a store already has a layer, it does not open that layer's file,
-// so the archive can omit the file.
+// Writes an image archive for `docker load`. Both of Docker's image stores can read the archive: it has a
+// `manifest.json` for the classic store, and an OCI layout for containerd. A store does not open the file of a layer
+// that it already has, so the archive can omit that file.
 
 import { createHash } from "node:crypto";
 import { pack, type Pack } from "tar-stream";

@@ -11,7 +11,7 @@ const MAX_NAME_LENGTH = 50;
 const HASH_CHARACTERS = 8;
 /** The size limit of a ConfigMap. */
 const MAX_MAP_BYTES = 1_048_576;
-/** The size limit of annotations. It matters because kubectl apply stores a copy of the manifest in an annotation. */
+/** The size limit of annotations. It matters because `kubectl apply` stores a copy of the manifest in an annotation. */
 const MAX_ANNOTATION_BYTES = 262_144;
 
 /** Returns the name of the ConfigMap that holds a config. */

@@ -7,7 +7,11 @@ import type { ServiceContext } from "./context.ts";
 export function noteEndpoint({ spec, note }: ServiceContext): void {
   const { endpointMode, balance, drainMs, policy } = spec.reach ?? {};
   if (endpointMode === "dnsrr")
-    note("deploy.endpoint_mode", "'dnsrr' has no effect: the exported Service has a cluster IP", "set clusterIP: None in the Service");
+    note(
+      "deploy.endpoint_mode",
+      "'dnsrr' has no effect: the exported Service has a cluster IP",
+      "set clusterIP: None in the Service",
+    );
   if (balance === "client")
     note(
       "x-davit.balance",

@@ -89,8 +89,8 @@ function openPorts({ spec, options, composeName }: ServiceContext, exposure: Exp
 }
 
 /**
- * Restricts the egress of services that are only on internal networks. They can reach only DNS and the members of those
- * networks.
+ * Restricts the outgoing connections of services whose networks are all internal. These services can reach only DNS and
+ * the members of their networks.
  */
 function internalPolicies(
   context: StackContext,

@@ -1,6 +1,7 @@
-// Converts Swarm template placeholders in variables, such as {{.Node.Hostname}}, which davit expands for each task.
-// Those with a matching pod field use the downward API; the others are returned as unsupported. Other text in braces
-// belongs to the application and stays unchanged. Pure.
+// Converts Swarm template placeholders, such as {{.Node.Hostname}}, in environment variables. davit expands them for
+// each task. If a pod field holds a placeholder's value, the export reads that field through the Kubernetes downward
+// API. Placeholders that cannot be converted are returned as unsupported. Other text in braces belongs to the
+// application and stays unchanged. Pure.
 
 import { escapeDollars, type Value } from "./manifest.ts";
 

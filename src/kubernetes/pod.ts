@@ -104,7 +104,10 @@ function commandLineOf({ note }: ServiceContext, key: string, args: readonly str
   return nonEmpty((args ?? []).map(escapeDollars));
 }
 
-/** Sets hostPort only for ports with `mode: host`. With host networking, all ports are already ports of the node. */
+/**
+ * Sets `hostPort` only for ports with `mode: host`. A service with host networking gets no `hostPort`, because all its
+ * ports are already ports of the node.
+ */
 function portsOf({ spec, note }: ServiceContext, containerPorts: readonly ExportedPort[]): readonly Value[] {
   const usesHostNetwork = spec.template.container.networkMode === "host";
   return containerPorts.map(({ port, protocol }) => {

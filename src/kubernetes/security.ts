@@ -102,8 +102,8 @@ function parseId(text: string): number | undefined {
 }
 
 /**
- * Converts `security_opt`. `hasAdminRights` means privileged or SYS_ADMIN, which Kubernetes does not allow together
- * with no-new-privileges.
+ * Converts `security_opt`. `hasAdminRights` means that the container is privileged or has `SYS_ADMIN`. Kubernetes does
+ * not allow `no-new-privileges` for such a container.
  */
 function securityOptionsOf({ spec, note }: ServiceContext, hasAdminRights: boolean): Fields {
   const { securityOpt = [] } = spec.template.container.runtime;

@@ -97,7 +97,7 @@ function noteStrategy({ spec, note }: ServiceContext): void {
   );
 }
 
-/** kubectl rollout undo uses the update strategy, so separate rollback settings are lost. */
+/** `kubectl rollout undo` uses the update strategy, so separate rollback settings are lost. */
 function noteRollback(context: ServiceContext): void {
   const { update, rollback } = context.spec;
   const key = "deploy.rollback_config";

@@ -33,8 +33,8 @@ export type NfsShare = {
 
 /**
  * Returns a plan for each mounted volume, by full volume name. The `users` of a volume are the services that mount it.
- * `noteAdderFor` returns a function that adds a note for the person who runs the export: a field, the problem with it,
- * and what to do.
+ * `noteAdderFor` returns a function that adds a note (a warning in the export). A note names a field, the problem with
+ * it, and what to do.
  */
 export function planVolumes(
   stack: StackSpec,

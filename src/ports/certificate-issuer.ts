@@ -14,8 +14,8 @@ export type IssueRequest = {
   /** Private key of the new certificate. */
   readonly keyPem: string;
   /**
-   * The certificate to replace, if the same server issued it. The new one then does not count against the server's rate
-   * limits.
+   * The old certificate that the new one replaces. It is set only if the same server issued the old certificate. The
+   * new certificate then does not count against the server's rate limits.
    */
   readonly replaces?: string;
   readonly account: {

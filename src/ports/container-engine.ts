@@ -239,7 +239,7 @@ export interface ContainerEngine {
   removeImage(reference: string): Promise<void>;
   /**
    * Streams the events of containers with the label. Never resolves. Rejects when the connection ends or `signal`
-   * aborts, immediately if it is already aborted. No event is missed after `onOpen` has been called.
+   * aborts. If `signal` is already aborted, it rejects immediately. No event is missed after `onOpen` has been called.
    */
   events(label: string, signal: AbortSignal, onOpen: () => void, onEvent: (event: EngineEvent) => void): Promise<never>;
   logs(id: string, options: LogOptions, signal: AbortSignal): AsyncIterable<LogChunk>;

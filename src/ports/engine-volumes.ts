@@ -12,7 +12,7 @@ export type EngineVolume = {
   readonly options: Readonly<Record<string, string>>;
 };
 
-/** A container that mounts a volume. It may not be managed by davit. */
+/** A container that mounts a volume. This includes containers that davit does not manage. */
 export type VolumeUser = {
   readonly id: string;
   readonly name: string;

@@ -11,7 +11,7 @@ export interface PeerStream {
   send(frame: PeerFrame): void;
   /** Sets the listener for incoming frames, which arrive in order. Call it before anything is read. */
   onFrame(listener: (frame: { readonly type: string }) => void): void;
-  /** Sets the listener that is called once with the reason when the stream closes. */
+  /** Sets the listener for the closing of the stream. The listener is called one time, and receives the reason. */
   onClose(listener: (reason: string) => void): void;
   close(reason: string): void;
 }

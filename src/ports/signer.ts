@@ -24,8 +24,8 @@ export interface Signer {
 
 export interface Verifier {
   /**
-   * Returns the claims of a token signed by a known key, without checking them. Otherwise throws the DavitError
-   * `unauthenticated`.
+   * Verifies the token's signature and returns its claims, which are not checked. Throws the DavitError
+   * `unauthenticated` unless a known key signed the token.
    */
   verify(token: string): Promise<Claims>;
 }

@@ -20,7 +20,8 @@ export type Hop = {
 export type KeepAlive = { readonly intervalMs: number; readonly misses: number };
 /**
  * The keep-alive for control connections, which carry heartbeats and must detect a dead peer within the node's lease
- * time. The connection closes after 6 s, when three keep-alives are unanswered.
+ * time. The connection closes after 6 s of silence: 1.5 s until the first keep-alive, and 1.5 s for each of three
+ * unanswered keep-alives.
  */
 export const CONTROL_KEEP_ALIVE: KeepAlive = { intervalMs: 1_500, misses: 3 };
 /**

@@ -21,8 +21,8 @@ class FrameStream implements ControlStream {
   readonly #release: () => void;
   readonly #decoder = new FrameDecoder();
   /**
-   * Frames that wait for the current write. The queue may also hold a single frame that exceeds the size limit; that
-   * frame does not count towards the limit.
+   * Frames that wait for the current write to finish. Their total size is limited to `MAX_QUEUED_BYTES`. In addition,
+   * the queue may hold one frame that is larger than this limit.
    */
   readonly #queue: Uint8Array[] = [];
   #queuedBytes = 0;

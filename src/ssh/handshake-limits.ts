@@ -40,7 +40,10 @@ export class Semaphore {
  * share the coordinator's CPU.
  */
 const MAX_HANDSHAKES = 16;
-/** The limit per sshd. With the default MaxStartups, sshd starts to drop connections at random at 10. */
+/**
+ * The limit for each SSH server. With the default `MaxStartups`, sshd starts to drop connections at random when 10
+ * handshakes are in progress.
+ */
 const MAX_HANDSHAKES_PER_HOST = 4;
 
 /** Applies a coordinator's two handshake limits: per SSH server and in total. */

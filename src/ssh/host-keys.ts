@@ -23,7 +23,8 @@ export function hostKeyLine(blob: Uint8Array): string {
 }
 
 /**
- * Returns the host key algorithms to request, so that the host presents a key of a known type. Undefined allows any.
+ * Returns the host key algorithms to request, so that the host presents a key of a known type. Returns undefined if any
+ * algorithm is acceptable.
  */
 export function hostKeyAlgorithms(rule: HostKeyRule, target: SshTarget): readonly string[] | undefined {
   if (rule.kind === "pinned" && rule.newFingerprint !== undefined)

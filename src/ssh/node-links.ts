@@ -99,8 +99,8 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   }
 
   /**
-   * Logs in to the last of these jump hosts, which triggers the forced command in its authorized_keys file. That
-   * command removes the cluster's key from the host.
+   * Removes the cluster's key from the last of these jump hosts. Logging in is enough: the host's `authorized_keys`
+   * file has a forced command, which runs instead of `true` and removes the key.
    */
   async runOnJumpHost(jump: Node["jump"]): Promise<ExecResult> {
     const [first, ...rest] = jump.map((hop) => this.#hopTo(hop, hop.hostKey));

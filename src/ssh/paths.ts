@@ -13,8 +13,8 @@ export const USER = "davit";
 export const UNIT = "davit-agent.service";
 export const UNIT_FILE = `/etc/systemd/system/${UNIT}`;
 /**
- * A systemd drop-in for every login session. The folder's unit name "session-" ends with a dash, so systemd applies the
- * drop-in to all scopes whose names start with it.
+ * A systemd drop-in for every login session. The name `session-` ends with a dash, so systemd applies the drop-in to
+ * all scope units whose names start with `session-`.
  */
 export const SESSIONS_FILE = "/etc/systemd/system/session-.scope.d/davit.conf";
 /**

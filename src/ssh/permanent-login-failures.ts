@@ -1,4 +1,4 @@
-// Identifies the login failures on a known host that are permanent, so that a retry cannot help.
+// Detects whether a login to a known host has failed permanently. A retry cannot fix such a failure.
 
 import { DavitError, type ErrorKind } from "../core/model/errors.ts";
 

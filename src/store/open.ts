@@ -24,8 +24,8 @@ type LoadedRows = {
 export type OpenedStore = {
   readonly store: Store;
   /**
-   * Returns a snapshot of the database that needs no write-ahead log. Writes are blocked meanwhile, for a few
-   * milliseconds.
+   * Returns a snapshot of the database. The snapshot is complete without a write-ahead log. Taking it blocks writes for
+   * a few milliseconds.
    */
   readonly snapshot: () => Promise<DatabaseSnapshot>;
   /**

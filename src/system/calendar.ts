@@ -1,7 +1,7 @@
-// Computes the next run time of a cron schedule with croner and this machine's ICU time zones. Adds two daylight saving
-// rules that croner lacks: a job scheduled in the skipped hour runs at the end of that hour, and a job scheduled in the
-// repeated hour runs only once. A schedule without fixed hours ("every ten minutes") keeps its interval through both
-// changes.
+// Computes the next run time of a cron schedule with the `croner` library and this machine's ICU time zones. Adds two
+// daylight saving rules that `croner` lacks. When clocks are put forward, a job scheduled in the skipped hour runs at
+// the end of that hour. When clocks are put back, a job scheduled in the repeated hour runs only once. A schedule
+// without fixed hours ("every ten minutes") keeps its interval through both changes.
 
 import { Cron } from "croner";
 import { DavitError, reasonOf } from "../core/model/errors.ts";

@@ -1,5 +1,5 @@
-// Implements the Log interface with LogTape. Writes lines to standard error, such as "2026-01-02T03:04:05Z info
-// sessions node=n1 opened".
+// Implements the Log interface with LogTape. Writes lines to standard error, such as `2026-01-02T03:04:05.000Z info
+// sessions opened node=n1`.
 
 import { configureSync, getLogger, type Logger, type LogRecord } from "@logtape/logtape";
 import type { Log, LogFields } from "../ports/log.ts";

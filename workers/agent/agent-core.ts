@@ -38,8 +38,9 @@ import { Reconciler } from "./tasks/reconciler.ts";
 const KEPT_IMAGES_TIMEOUT_MS = 5_000;
 
 /**
- * The stores that are loaded from the node's disk at startup. `runs` holds the agent's record of each task that it
- * runs. An epoch identifies one start of the coordinator, and `routes` is the network configuration.
+ * The stores that are loaded from the node's disk at startup. `epochs` holds the coordinator's epochs; an epoch
+ * identifies one start of the coordinator. `routes` holds the network configuration. `runs` holds the agent's record of
+ * each task that it runs.
  */
 type LoadedStores = {
   readonly epochs: EpochStore;
@@ -226,8 +227,8 @@ export class AgentCore implements SessionShared {
 
   /**
    * Runs until `signal` aborts: connects to Docker, reconciles tasks, follows Docker's events, and reconnects when
-   * needed. An "activity" frame reports to the coordinator which scale-to-zero services have waiting requests or recent
-   * traffic.
+   * needed. Also sends `activity` frames, which tell the coordinator which scale-to-zero services have waiting requests
+   * or recent traffic.
    */
   async run(signal: AbortSignal): Promise<void> {
     this.#ports.activity?.start(

@@ -31,7 +31,7 @@ export type AgentPorts = {
   readonly signer: Signer;
   readonly issuerKeys: IssuerKeys;
   readonly probes: ProbeRunner;
-  /** Returns the IDs of the containers that have a process. Works while Docker is down. */
+  /** Returns the IDs of the containers that have a running process. Works even while Docker is down. */
   readonly liveContainers: () => ReadonlySet<string>;
   readonly portOwners: PortOwners;
   readonly containerNetwork: ContainerNetwork;

@@ -336,8 +336,9 @@ function resolvConfDirectory(paths: AgentPaths): string {
 }
 
 /**
- * Returns the concurrency limit for each kind of operation. Starting containers puts the most load on a host, so it is
- * limited to two per core. Stopping mostly waits, so it has its own large pool and never delays a start.
+ * Returns the concurrency limit for each kind of operation. Container starts put the most load on a host, so they are
+ * limited to two per core. A container stop spends most of its time waiting. Stops have their own high limit, so that
+ * they never delay a start.
  */
 function poolLimits(cores: number): PoolLimits {
   return { inspect: 8, change: 8, pull: 3, start: Math.min(16, Math.max(2, cores * 2)), hook: 16, stop: 64 };

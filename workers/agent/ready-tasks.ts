@@ -18,7 +18,7 @@ export class ReadyTasks {
     this.#runs = runs;
   }
 
-  /** Undefined until the first `refresh` with assignments. */
+  /** The IDs of the ready tasks. Undefined until `refresh` has run while the node has its assignments. */
   get ids(): ReadonlySet<string> | undefined {
     return this.#isShuttingDown ? NO_TASKS : this.#ids;
   }

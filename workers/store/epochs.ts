@@ -7,8 +7,8 @@ import type { Database } from "bun:sqlite";
 import type { Epoch, EpochChain } from "../../src/core/model/lease.ts";
 
 /**
- * The name of a setting that holds a JSON list of adopted epochs: those that cannot be inserted into the epoch table,
- * because their number is taken.
+ * The name of a setting that holds a JSON list of epochs. An adopted epoch is stored there if the `epoch` table already
+ * has another epoch with the same number.
  */
 const CONFLICTING_EPOCHS_SETTING = "other-epochs";
 

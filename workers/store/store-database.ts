@@ -76,7 +76,10 @@ export class StoreDatabase {
     }
   }
 
-  /** Returns the connection's settings. They are always 2 (FULL) and "wal", because opening fails otherwise. */
+  /**
+   * Returns the connection's settings. `synchronous` is always 2 (FULL) and `journalMode` is always "wal", because
+   * opening fails otherwise.
+   */
   pragmas(): Pragmas {
     return pragmasOf(this.#database);
   }

@@ -11,7 +11,10 @@ type Table<Kind extends RecordKind> = {
   readonly columns: Readonly<Record<string, (record: RecordKinds[Kind]) => Cell>>;
 };
 
-/** `idx` is the version counter for optimistic concurrency. Kinds without it cannot be used in preconditions. */
+/**
+ * The table and columns of each kind of record. The column `idx` is the version counter for optimistic concurrency. A
+ * kind without that column cannot be used in preconditions.
+ */
 export const TABLES: { readonly [Kind in RecordKind]: Table<Kind> } = {
   cluster: { table: "cluster", columns: {} },
   service: {

@@ -28,7 +28,7 @@ export function markClosed(database: Database): boolean {
   }
 }
 
-/** Clears the mark in place in a serialised database, which is complete and needs no log. */
+/** Clears the mark in a serialised database, which is complete and needs no log. Modifies `bytes` in place. */
 export function withoutMark(bytes: Uint8Array): Uint8Array {
   return bytes.fill(0, USER_VERSION_OFFSET, USER_VERSION_OFFSET + 4);
 }

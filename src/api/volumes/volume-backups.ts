@@ -135,8 +135,9 @@ function snapshotView({ atMs, ...rest }: Snapshot): SnapshotView {
 }
 
 /**
- * Builds the view of a volume's backups. Returns undefined for a volume that has neither backups nor a backup
- * configuration, and for a volume definition from which each service replica gets its own volume.
+ * Builds the view of a volume's backups. Returns undefined if the volume has neither backups nor a backup
+ * configuration. Also returns undefined for a `perReplica` volume, which is only a definition: each replica of the
+ * service gets its own volume.
  */
 export function volumeBackupView(state: State, volume: Volume): VolumeBackupView | undefined {
   const record = state.volumeBackup.get(volume.id);

@@ -151,8 +151,8 @@ async function exportVolume(
 }
 
 /**
- * Reads a volume and records a failure as a cluster event, because a response that has already started cannot carry an
- * error.
+ * Reads a volume. If reading fails, the failure is recorded as a cluster event, because a response that has already
+ * started cannot carry an error.
  */
 async function* readVolume(backend: Backend, nodeId: NodeId, volume: Volume): AsyncGenerator<Uint8Array, void> {
   try {

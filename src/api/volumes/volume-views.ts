@@ -21,9 +21,9 @@ const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is
 
 /**
  * Builds the view of a volume. The fields `replicas` and `replica` refer to per-replica volumes (one volume for each
- * replica of a service). `copy` is the standby copy of the data on another node; `replicaView` builds it, and it is
- * unrelated to service replicas. `oldOn` lists the nodes with stale data. `replaced` is set if this volume preserves
- * data that an import or restore overwrote; it names the original volume.
+ * replica of a service). `copy` is the standby copy of the data on another node. `replicaView` builds `copy`; despite
+ * its name, that function is unrelated to service replicas. `oldOn` lists the nodes with stale data. `replaced` is set
+ * if this volume preserves data that an import or restore overwrote; it names the original volume.
  */
 export function volumeView(state: State, volume: Volume): VolumeView {
   const { id, name, stack, driver, external, index, replica, originalName } = volume;
@@ -144,8 +144,8 @@ export async function volumeSizes(
 }
 
 /**
- * Lists the pending deletions of volume data. A node is listed only if it is known to have data or the deletion failed
- * there. `isKept` means that the volume itself still exists.
+ * Lists the pending deletions of volume data. A node is listed only if it is known to have data (`wasUsed`) or the
+ * deletion failed there. `isKept` means that the volume itself still exists.
  */
 export function volumeDeletionViews(world: World): readonly VolumeDeletionView[] {
   const deletions = [...world.state.volumeDeletion.values()].flatMap(

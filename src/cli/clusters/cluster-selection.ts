@@ -31,7 +31,10 @@ export class ClusterSelection {
     return this.#chosen;
   }
 
-  /** Makes the context of this folder's Compose file the default, for a command that reads no Compose file. */
+  /**
+   * Sets the default context to the one named in the current folder's Compose file. It is for commands that do not
+   * otherwise read a Compose file.
+   */
   preferContext(name: string): void {
     this.#folderContext = name;
   }

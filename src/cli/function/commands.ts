@@ -1,5 +1,5 @@
-// Defines the `davit function` commands: deploy, dev, ls, logs and rm. A function is a TypeScript file that runs as a
-// service, so `davit service` and `davit rollout` cover everything else.
+// Defines the `davit function` commands: `deploy`, `dev`, `ls`, `logs` and `rm`. A function is a TypeScript file that
+// runs as a service, so `davit service` and `davit rollout` cover everything else.
 
 import { dirname, resolve } from "node:path";
 import { buildCommand } from "@stricli/core";

@@ -48,7 +48,7 @@ export async function runFunctionLocally(
   }
 }
 
-/** Returns the requested port if it is free, or any free port for 0. */
+/** Returns the requested port if it is free. If `requestedPort` is 0, returns any free port. */
 function freePort(requestedPort: number): number {
   try {
     const listener = Bun.listen({

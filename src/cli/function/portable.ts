@@ -1,6 +1,6 @@
 // Removes machine-specific paths from a bundle. The bundler's output depends on the project's location and on the
-// current directory. Without these paths, unchanged sources give the same bundle on every machine, so deploying them
-// replaces no task.
+// current directory. Without these paths, the same sources give the same bundle on every machine, so deploying
+// unchanged sources does not replace any task.
 
 import { basename, dirname, relative, resolve } from "node:path";
 
@@ -54,8 +54,8 @@ export async function makePortable(
 }
 
 /**
- * Returns a pattern for identifiers that the bundler derives from folder names, such as shop_default and exports_shop
- * for shop/index.ts. A trial build shows how it spells each folder name.
+ * Returns a pattern for identifiers that the bundler derives from folder names, such as `shop_default` and
+ * `exports_shop` for `shop/index.ts`. A trial build shows how the bundler spells each folder name.
  */
 async function folderDerivedNamePattern(inputs: readonly string[], folder: string): Promise<RegExp> {
   const patterns = ["(?!)"];

@@ -13,7 +13,7 @@ import { formatBytes } from "../render/units.ts";
 /** Compression level, the same as in `docker push`. */
 const GZIP_LEVEL = 6;
 /**
- * Delays between retries while the upload makes no progress. Their sum is longer than a coordinator restart takes, and
+ * Delays between retries while the upload makes no progress. Together they last longer than a coordinator restart, and
  * longer than the coordinator's timeout for a stalled upload.
  */
 const RETRY_DELAYS_MS: readonly number[] = [500, 1_000, 2_000, 4_000, 8_000, 15_000, 15_000];

@@ -194,7 +194,7 @@ const nodePause = buildCommand<Record<never, never>, [string], CliContext>({
   },
 });
 
-/** davit node activate: allows new tasks on a node again, after pause, drain or confirm-dead. */
+/** `davit node activate` allows new tasks on a node again, after `pause`, `drain` or `confirm-dead`. */
 const nodeActivate = buildCommand<Record<never, never>, [string], CliContext>({
   docs: { brief: "allow new tasks on a node again, after pause, drain or confirm-dead" },
   parameters: { positional: NODE_REF, flags: {} },

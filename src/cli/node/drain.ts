@@ -67,8 +67,9 @@ async function drain(this: CliContext, flags: Flags, ref: string): Promise<void>
 }
 
 /**
- * Moves the node's volumes one at a time, so that few services are stopped at once. Returns false if the user stops
- * waiting. Throws `conflict` if a volume did not move, --yes is not set and the user cannot be prompted.
+ * Moves the node's volumes one at a time, so that only a few services are stopped at the same time. Returns false if
+ * the user stops waiting. Throws `conflict` if a volume did not move, unless `--yes` is set or the user can be
+ * prompted.
  */
 async function moveVolumes(context: CliContext, ref: string, { timeout, yes }: Flags): Promise<boolean> {
   const client = await context.client();
@@ -197,8 +198,8 @@ function renderRemainingTasks(name: string, remainingTasks: readonly TaskView[])
 }
 
 /**
- * Whether the task still blocks the drain. Ended tasks do not: they stay in the node's task list only as history.
- * Completed tasks do not either, because they never move.
+ * Whether the task still blocks the drain. A task that has ended does not block it, and is in the node's task list only
+ * as history. A task in the state `complete` does not block it either, because such a task never moves.
  */
 function isActiveTask(task: TaskView): boolean {
   if (task.state === "complete") return false;

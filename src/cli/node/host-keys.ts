@@ -69,7 +69,10 @@ export class HostKeyPrompt {
     if (this.#pendingTargets.delete(target)) this.#promptIfComplete();
   }
 
-  /** Resolves with the user's answer. The user is asked once every other host is settled or has presented its key. */
+  /**
+   * Resolves with the user's answer. The prompt appears only after every other host has presented its key or was passed
+   * to `markSettled`.
+   */
   confirm(target: string, key: NewHostKey): Promise<boolean> {
     return new Promise((resolve) => {
       this.#unconfirmedKeys.set(target, { key, resolve });
@@ -89,7 +92,7 @@ export class HostKeyPrompt {
     const batch = new Map(this.#unconfirmedKeys);
     this.#unconfirmedKeys.clear();
     const onAnswer = (isAccepted: boolean): void => {
-      // The accepted host may be a jump host, and then the next host presents its own key.
+      // The accepted key may belong to a jump host. In that case, the host behind it may still present its own key.
       if (isAccepted) for (const target of batch.keys()) this.#pendingTargets.add(target);
       for (const { resolve } of batch.values()) resolve(isAccepted);
     };

@@ -8,7 +8,7 @@ import { type Paint, paintFor } from "../render/color.ts";
 import { LiveLines } from "../render/live.ts";
 import { formatDuration } from "../render/units.ts";
 
-/** Minimum duration of a step for which the duration is printed. */
+/** A step's duration is printed only if the step took at least this long. */
 const MIN_SHOWN_DURATION_MS = 100;
 /** Without a terminal, the interval between progress lines for a slow step. */
 const PROGRESS_INTERVAL_MS = 10_000;

@@ -58,7 +58,10 @@ export const cp = buildCommand<ProjectFlags & { readonly index?: number }, [stri
   },
 });
 
-/** As in Docker, a local path with a colon must start with . or /, and container paths are relative to the root. */
+/**
+ * Parses `SERVICE:PATH`. Returns undefined for a local path. As in Docker, a local path with a colon must start with
+ * `.` or `/`, and container paths are relative to the root.
+ */
 function parseContainerPath(text: string): { readonly service: string; readonly path: string } | undefined {
   const [, service, path = ""] = /^([^./:][^/:]*):\/?(.*)$/s.exec(text) ?? [];
   return service === undefined ? undefined : { service, path: `/${path}` };

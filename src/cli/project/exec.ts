@@ -1,5 +1,5 @@
-// Defines `davit exec` and `davit run`. As in Docker Compose, both forward standard input, and allocate a terminal if
-// they run in one.
+// Defines `davit exec` and `davit run`. As in Docker Compose, both forward standard input, and both give the container
+// a terminal if davit itself runs in a terminal.
 
 import { buildCommand } from "@stricli/core";
 import type { ExecQuery } from "../../client/exec.ts";

@@ -125,7 +125,7 @@ async function inDependencyOrder(context: CliContext, services: readonly Service
   while (remaining.length > 0) {
     const remainingNames = new Set(remaining.map(({ name }) => name));
     const free = remaining.filter(({ name }) => !dependencies.get(name)?.some((other) => remainingNames.has(other)));
-    // The dependencies can form a cycle after single services were rolled back.
+    // The dependencies can form a cycle if services were rolled back individually.
     const group = free.length > 0 ? free : remaining;
     groups.push(group);
     remaining = remaining.filter((service) => !group.includes(service));

@@ -26,7 +26,10 @@ export type ProjectFlags = Pick<ComposeFlags, "file" | "envFile" | "projectDirec
   readonly projectName?: string;
 };
 
-/** Completes the short names of the folder's stack, or else the full names of all services. */
+/**
+ * Shell completion for service names. It offers the short names of the services in this folder's stack. Without a
+ * stack, it offers the full names of all services.
+ */
 export const projectServiceNames = createCompleter(async (client, context) => {
   const stack = await findProject(context, {});
   const services = await client("GET /v1/services", stack === undefined ? {} : { stack });

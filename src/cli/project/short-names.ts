@@ -5,8 +5,8 @@ import type { CliContext } from "../context.ts";
 import { manyRefs, oneRef, serviceNames } from "../refs.ts";
 
 /**
- * Turns `web` into `shop_web`, and the task `web.2` into `shop_web.2`. Other text is returned unchanged, and so is the
- * exact name of a service outside a stack.
+ * Turns `web` into `shop_web`, and the task `web.2` into `shop_web.2`. Returns `ref` unchanged if this folder's Compose
+ * file has no such service, or if a deployed service has exactly that name.
  */
 export async function toFullName(context: CliContext, ref: string): Promise<string> {
   // These commands do not need the Compose file, so an error in it must not stop them.

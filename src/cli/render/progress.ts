@@ -14,7 +14,7 @@ export class ProgressPrinter {
   readonly #liveLines: LiveLines;
   readonly #paint: Paint;
   readonly #lastLineByKey = new Map<string, string>();
-  /** The states and messages of services that were printed. */
+  /** The service states that were already printed, each with its message. */
   readonly #printedStates = new Set<string>();
   /** The failures that were printed, as "task ID/reason". */
   readonly #printedFailures = new Set<string>();
@@ -124,7 +124,7 @@ function taskLineFormatter(service: ProgressView, paint: Paint): (task: TaskView
     `  ${labelOf(task, service).padEnd(24)}  ${nodeOf(task).padEnd(12)}  ${formatTaskStatus(task, paint)}`;
 }
 
-/** Marks a task that is being replaced, because its replacement has the same name. */
+/** Returns the task's name. Adds "(old)" if the task is being replaced, because its replacement has the same name. */
 function labelOf({ name, specVersion, createdAt }: TaskView, { tasks }: ProgressView): string {
   const isOld = tasks.some(
     (other) => other.createdAt > createdAt && (other.name === name || other.specVersion !== specVersion),

@@ -1,5 +1,5 @@
-// Strips escape sequences from text that comes from users, containers and hosts before it reaches a terminal. Such
-// sequences could move the cursor, erase lines or change the window title. Pure.
+// Strips escape sequences from text before it reaches a terminal. The text comes from users, containers and hosts. Its
+// escape sequences could move the cursor, erase lines or change the window title. Pure.
 
 /**
  * Matches davit's own colour codes (color.ts). Because of the capture group, `split` returns them at the odd indexes.

@@ -82,7 +82,10 @@ export function renderServices(services: readonly ServiceView[]): string {
   return renderTable(["ID", "NAME", "MODE", "HEALTHY", "IMAGE", "PORTS", "UPDATE", "WAITING"], rows);
 }
 
-/** Shows the port that was chosen from a range. Older coordinators report only the range. */
+/**
+ * Formats the service's ports. For a port range, it shows the port that was chosen. Older coordinators report only the
+ * range.
+ */
 function formatPorts({ ports, publishedPorts }: ServiceView): string {
   if (publishedPorts === undefined) return ports.map(formatPort).join(" ");
   return [...publishedPorts.map(formatHostPort), ...ports.filter(({ mode }) => mode === "host").map(formatPort)].join(

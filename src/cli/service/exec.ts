@@ -1,5 +1,5 @@
-// Defines `davit service exec SERVICE|TASK COMMAND…`, which runs a command in a container, with a terminal if
-// requested, and exits with the command's exit code.
+// Defines `davit service exec SERVICE|TASK COMMAND…`. It runs a command in a container and exits with that command's
+// exit code. With `--tty` the command gets a terminal.
 
 import { buildCommand } from "@stricli/core";
 import type { ExecStream } from "../../client/exec.ts";

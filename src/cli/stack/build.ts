@@ -108,8 +108,8 @@ function isRegistryImage(image: string): boolean {
 }
 
 /**
- * Returns true if a service already runs a pushed image with this name. After the coordinator is restored from a
- * backup, only the nodes may have that image.
+ * Returns true if a service already runs an image that was uploaded to the cluster under this name. After the
+ * coordinator is restored from a backup, that image may exist only on the nodes.
  */
 function runsStoredImage(services: readonly { readonly image: string }[], { image }: BuildSpec): boolean {
   return services.some((service) => isReferenceOf(service.image, normalizeImageName(image)));
@@ -174,7 +174,7 @@ function checkBuild(spec: BuildSpec, isStored: boolean): void {
   }
 }
 
-/** The name that docker builds the image under. */
+/** Returns the name that `docker build` gives the image. */
 function localNameOf({ image }: BuildSpec): string {
   return isRegistryImage(image) ? image : normalizeImageName(image);
 }
@@ -308,8 +308,8 @@ function dockerfilePath(context: string, dockerfile: string | undefined): string
 }
 
 /**
- * Runs docker and sends its output to standard error, because standard output is reserved for the plan. For a push,
- * resolves with docker's standard output. Rejects with `engine_failed` unless docker exits with 0.
+ * Runs `docker` and sends its output to standard error, because standard output is reserved for the plan. For a push,
+ * it resolves with the standard output of `docker`. Rejects with `engine_failed` unless `docker` exits with 0.
  */
 function runDocker(
   context: CliContext,

@@ -227,8 +227,9 @@ function describePorts({ name, publishedPorts = [] }: ServiceView, { steps }: De
 }
 
 /**
- * Handles a stack in which no service is enabled by the selected Compose profiles. The usual "nothing to change" would
- * look like a success. Throws if no service is deployed; otherwise warns that the deployed services are removed.
+ * Handles a stack in which the selected Compose profiles enable no service. Throws if the stack has no deployed
+ * services, because the usual "nothing to change" would look like a success. Otherwise it warns that the deployed
+ * services will be removed.
  */
 async function reportNoActiveServices(
   context: CliContext,

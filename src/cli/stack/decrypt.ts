@@ -1,4 +1,4 @@
-// Builds the command that decrypts a secret's file with SOPS or age.
+// Builds the command that decrypts a secret's file with the program `sops` or `age`.
 
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -29,9 +29,9 @@ function sopsFormatOf(text: string): string | undefined {
   return /^\s*\{\s*"data":\s*"[^"]*",\s*"sops":/.test(text) ? undefined : "json";
 }
 
-/** age has no default location for keys, so pass it the keys that SOPS would use. */
+/** `age` has no default location for keys, so pass it the keys that SOPS would use. */
 function ageCommand(file: string, text: string, env: Environment): DecryptCommand {
-  // age refuses keys for a file that has a passphrase.
+  // `age` refuses keys if the file is encrypted with a passphrase.
   if (hasPassphrase(text)) return { argv: ["age", "--decrypt", file] };
   const home = env["HOME"] ?? "/";
   const configDirs = env["XDG_CONFIG_HOME"]
@@ -44,7 +44,10 @@ function ageCommand(file: string, text: string, env: Environment): DecryptComman
   return key ? { argv, stdin: key } : { argv };
 }
 
-/** The second line of the header names the recipient's type. An armored file has the header in Base64. */
+/**
+ * The second line of an `age` file's header shows how the file is encrypted: `scrypt` means a passphrase. In the text
+ * format ("armored"), the header is in Base64.
+ */
 function hasPassphrase(text: string): boolean {
   const header = text.startsWith("-----") ? Buffer.from(text.split("\n")[1] ?? "", "base64").toString("latin1") : text;
   return header.startsWith("age-encryption.org/v1\n-> scrypt ");

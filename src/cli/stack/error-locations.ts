@@ -5,8 +5,8 @@ import { type ComposeNode, get, type MapNode } from "../../compose/tree/node.ts"
 import { DavitError, type ErrorDetail } from "../../core/model/errors.ts";
 
 /**
- * Adds file locations to the details of a deploy error. Returns the error unchanged if no detail refers to an entry in
- * the files.
+ * Adds file locations to the details of a deploy error. `merged` is the merged content of the Compose files. Returns
+ * the error unchanged if no detail refers to an entry in those files.
  */
 export function withSourceLocations(error: unknown, stack: string, merged: MapNode): unknown {
   if (!(error instanceof DavitError)) return error;

@@ -1,5 +1,6 @@
-// Reads the values of a stack's secrets at deploy time. Some are already known from the files; others are the output of
-// a program on this machine: a password manager, age or SOPS. The values are sent only to the coordinator.
+// Reads the values of a stack's secrets at deploy time. Some values are already known from the files. Others are the
+// output of a program on this machine: a password manager, `age` or `sops`. The values are sent only to the
+// coordinator.
 
 import { spawn } from "node:child_process";
 import type { SecretSource } from "../../compose/spec/secrets.ts";

@@ -1,6 +1,6 @@
-// Warns about paths that an image declares with VOLUME and at which the Compose file mounts nothing. Docker Compose
-// reuses such a volume for the next container. davit cannot do that, because the next task may run at the same time as
-// the old one, or on another node.
+// Warns if an image declares a `VOLUME` and the Compose file mounts nothing at that path. Docker Compose reuses such a
+// volume for the next container. davit cannot do that, because the next task may run at the same time as the old one,
+// or on another node.
 
 import { posix } from "node:path";
 import { listIfSupported } from "../../client/client.ts";

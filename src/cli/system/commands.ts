@@ -1,4 +1,4 @@
-// Defines the cluster-wide commands: up, rebalance, events and version.
+// Defines the cluster-wide commands `up`, `rebalance`, `events` and `version`.
 
 import { buildCommand } from "@stricli/core";
 import packageJson from "../../../package.json" with { type: "json" };
@@ -18,7 +18,10 @@ import { toSafeJson, toSingleLine } from "../render/sanitize.ts";
 import { renderTable } from "../render/table.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 
-/** davit up: defined here only for the help. The binary starts the coordinator before the command line is parsed. */
+/**
+ * `davit up` is defined here only for the help text. For this command, the binary starts the coordinator before the
+ * command line is parsed.
+ */
 export const up = buildCommand<Record<never, never>, [], CliContext>({
   docs: {
     brief: "start the coordinator (davit's server); to start a Compose file, use davit deploy",

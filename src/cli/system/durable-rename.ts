@@ -1,5 +1,5 @@
-// Puts a file in place so that it survives a power cut. Without a sync, the file can have its name and its size after
-// the next boot, but contain only zeros.
+// Renames a file and syncs it to disk, so that it survives a power cut. Without a sync, the file may have the right
+// name and size after the next boot, but contain only zeros.
 
 import { closeSync, fsyncSync, openSync, renameSync } from "node:fs";
 import { dirname } from "node:path";

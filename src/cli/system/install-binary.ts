@@ -67,8 +67,8 @@ function hasSameContent(path: string, otherPath: string): boolean {
 }
 
 /**
- * Removes the binaries of an earlier `davit install`, which would shadow the package's binary in PATH. `unit` is the
- * text of the systemd unit that started them.
+ * Removes the binaries of an earlier `davit install`, because they would shadow the Debian package's binary in `PATH`.
+ * `unit` is the text of the systemd unit that started them.
  */
 export function removeInstalledBinaries(context: CliContext, unit: string): void {
   const path = [DEFAULT_PATH, FALLBACK_PATH].find((candidate) => unit.includes(`ExecStart=${candidate} `));

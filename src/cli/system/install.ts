@@ -113,8 +113,8 @@ async function installUnit(this: CliContext, installFlags: InstallFlags): Promis
 }
 
 /**
- * Restores the previous unit after the package's binary has failed to start the coordinator, for example because that
- * binary is older.
+ * Restores the previous systemd unit after the Debian package's binary has failed to start the coordinator. That can
+ * happen if the package's binary is older, for example.
  */
 function restorePreviousUnit(context: CliContext, unit: string): void {
   writeFileIfChanged(context, UNIT_PATH, unit);

@@ -27,7 +27,7 @@ type Flags = {
   readonly dataDir?: string;
   readonly force: boolean;
   readonly yes: boolean;
-  /** Hidden flag: the restore is part of `davit up --restore-from`. */
+  /** True if the restore runs as part of `davit up --restore-from`. The help does not show this flag. */
   readonly isForUp: boolean;
 };
 

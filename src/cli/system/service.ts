@@ -1,5 +1,5 @@
-// Manages the coordinator's systemd service on this machine, which `davit install` or the Debian package created: reads
-// and writes its files, starts it and checks its state.
+// Manages the coordinator's systemd service on this machine: reads and writes its files, starts it and checks its
+// state. The service was created by `davit install` or by the Debian package.
 
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";

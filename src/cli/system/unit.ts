@@ -17,10 +17,10 @@ export const DATA_DIR = INSTALLED_DATA_DIR;
 const OPTIONS_VARIABLE = "DAVIT_OPTIONS";
 
 /**
- * Renders the unit for the davit binary at the path `binary`. The unit also works with older davit versions. The
- * coordinator starts before an agent on the same machine and therefore stops after it, so that tasks can move to other
- * nodes when the machine shuts down. Restarts are unlimited, so that the coordinator recovers once a full disk has free
- * space again.
+ * Renders the unit for the davit binary at the path `binary`. The unit also works with older davit versions. If an
+ * agent runs on the same machine, the coordinator starts before the agent and therefore stops after it. This lets tasks
+ * move to other nodes when the machine shuts down. Restarts are unlimited, so that the coordinator recovers when a full
+ * disk has free space again.
  */
 export function renderUnit(binary: string): string {
   return `[Unit]
@@ -69,8 +69,8 @@ ${OPTIONS_VARIABLE}="${args.join(" ")}"
 }
 
 /**
- * Parses the service's current options from the options file, or from the unit if it contains them, as in version
- * 0.1.0.
+ * Parses the service's current options from the options file. If the unit contains options, as in version 0.1.0, those
+ * are used instead.
  */
 export function readOptions(unit: string, file: string): UpFlags {
   const inlineOptions = /^ExecStart=\S+ up (--.*)$/m.exec(unit)?.[1];

@@ -310,8 +310,8 @@ async function findTargets(
 }
 
 /**
- * Returns the nodes once each is either ready or lost. After the coordinator or an agent starts, a node can briefly be
- * neither.
+ * Waits until every node is either ready or lost, and returns the nodes. After the coordinator or an agent starts, a
+ * node can briefly be neither.
  */
 async function waitForSettledNodes(context: CliContext): Promise<readonly NodeView[]> {
   const client = await context.client();
@@ -323,8 +323,8 @@ async function waitForSettledNodes(context: CliContext): Promise<readonly NodeVi
 }
 
 /**
- * Lists the nodes. Returns an empty list if the coordinator is a systemd service and does not respond, because changing
- * its version may fix it.
+ * Lists the nodes. If the coordinator is a systemd service and does not respond, it returns an empty list instead of
+ * failing. The command then continues, because another version may fix the coordinator.
  */
 async function listNodesIfReachable(context: CliContext, { unit }: CoordinatorFacts): Promise<readonly NodeView[]> {
   if (unit === "") return await waitForSettledNodes(context);

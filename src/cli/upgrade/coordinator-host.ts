@@ -70,7 +70,7 @@ export type CoordinatorFacts = {
   readonly dataDir: string;
   /** The hash of the running binary. */
   readonly runningHash: string;
-  /** The path that the unit starts. `installedHash` is the hash of the file at that path. */
+  /** The path of the binary that the unit starts. The next field, `installedHash`, is the hash of that file. */
   readonly binary: string;
   readonly installedHash: string;
   /** True if a previous version is stored next to the binary. */

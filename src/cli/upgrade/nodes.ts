@@ -112,7 +112,7 @@ function loginOf({ user, identities, agentSocket, identitiesOnly, sudoPassword }
   };
 }
 
-/** Reads from the audit log which SSH user each node was joined with. */
+/** Returns, by node name, the SSH user that added each node to the cluster. The users are read from the audit log. */
 async function readJoinUsers(client: DavitClient): Promise<ReadonlyMap<string, string>> {
   const users = new Map<string, string>();
   for (let since = 0; ;) {

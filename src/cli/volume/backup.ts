@@ -281,7 +281,7 @@ function printSnapshots(context: CliContext, snapshots: readonly NamedSnapshot[]
   printResult(context, renderTable(["VOLUME", "ID", "MADE AT", "SIZE", "AGE"], tableRows));
 }
 
-/** Prints which snapshot a restore has used, by reading the volume's last restore event. */
+/** Prints which snapshot (backup) was restored. It reads this from the volume's last restore event. */
 async function printRestoredSnapshot(context: CliContext, volumeId: string): Promise<void> {
   const client = await context.client();
   let message: string | undefined;

@@ -1,5 +1,5 @@
-// Defines the `davit volume` commands that list, inspect, remove, prune, forget and promote volumes, and reports data
-// that is still waiting for deletion.
+// Defines the `davit volume` commands `ls`, `inspect`, `rm`, `prune`, `forget` and `promote`. Also reports data that is
+// still waiting for deletion.
 
 import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "../../client/client.ts";
@@ -107,7 +107,7 @@ function renderLastUse(lastUsed: VolumeView["lastUsed"], node: string, nowMs: nu
   return at === undefined ? undefined : `used ${formatAge(at, nowMs)} ago`;
 }
 
-/** Returns the warnings for a volume. `hold` is set while davit starts no new tasks with the volume. */
+/** Returns the warnings for a volume. If `hold` is set, davit starts no new tasks that use the volume. */
 function renderWarnings({ name, hold, isMissing, nodes, noCopyReason, copy }: VolumeView): readonly string[] {
   const copyState = copy === undefined ? "has no second copy" : `cannot use its second copy on ${copy.node}`;
   return [
@@ -358,8 +358,8 @@ function renderDeletions(deletions: readonly VolumeDeletionView[]): readonly str
 }
 
 /**
- * Waits until the matching data is deleted on all nodes where that is possible now, and prints the deletions that
- * remain.
+ * Waits until the matching data is deleted, except on nodes that cannot delete it now. Then it prints the deletions
+ * that remain.
  */
 export async function waitForDeletions(
   context: CliContext,

@@ -198,8 +198,9 @@ async function printOldCopies(context: CliContext, before: readonly VolumeView[]
 
 /**
  * Waits for a volume transfer and prints its progress, then waits for the volume's services. Returns false with
- * --detach or after Ctrl-C, which stops only the waiting. Throws if the transfer fails permanently. Also throws after a
- * timeout, but the transfer then continues in the background. `asleep` marks an idle service that is scaled down.
+ * `--detach` or after Ctrl-C. Ctrl-C stops only the waiting. Throws if the transfer fails permanently. Also throws
+ * after a timeout, but the transfer then continues in the background. A service is `asleep` if it is scaled down
+ * because it is idle.
  */
 export async function waitForTransfer(
   context: CliContext,

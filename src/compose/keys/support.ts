@@ -5,7 +5,7 @@ export type Support =
   | "engine"
   /** Implemented by davit. */
   | "davit"
-  /** Safe to ignore. Using it gives a warning. */
+  /** davit ignores the key, which is safe, and gives a warning. */
   | "ignored"
   /** Not implemented yet. A file that uses it is rejected. */
   | "not yet"

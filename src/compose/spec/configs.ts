@@ -89,8 +89,8 @@ export class Configs {
   }
 
   /**
-   * Stores the files of a folder as config chunks and returns their IDs. If a size limit is exceeded, reports a problem
-   * and returns undefined.
+   * Packs the files of a folder together, splits the result into parts, and stores each part as a config. Returns the
+   * IDs of the parts. If a size limit is exceeded, reports a problem and returns undefined.
    */
   storeFolder(
     at: SourceLocation,

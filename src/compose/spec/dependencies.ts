@@ -56,7 +56,10 @@ function checkJobCycles(reader: Reader, activeServices: readonly (readonly [stri
       );
 }
 
-/** Returns the raw entries of `x-davit.after`. They are validated where jobs are read. */
+/**
+ * Returns the entries of `x-davit.after`: the jobs that this job waits for. They are not validated here, but by the
+ * code that reads jobs.
+ */
 function predecessorJobs(service: MapNode): readonly string[] {
   const after = get(mapAt(service, "x-davit"), "after");
   const items = after?.kind === "list" ? after.items : [after];
@@ -64,8 +67,9 @@ function predecessorJobs(service: MapNode): readonly string[] {
 }
 
 /**
- * Adds dependencies and links to the specs, with full service names. If other services wait for a service with
- * service_completed_successfully, its restart policy defaults to on-failure. With "always" it would never complete.
+ * Adds dependencies and links to the specs, with full service names. If other services wait for a service with the
+ * condition `service_completed_successfully`, that service's restart policy defaults to `on-failure`. With `always` it
+ * would never complete.
  */
 export function withDependencies(
   services: readonly ServiceSpec[],

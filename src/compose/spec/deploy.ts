@@ -19,7 +19,10 @@ import type { Reader } from "./reader.ts";
 /** The default restart policy: always restart, with an initial delay of one second. */
 export const DEFAULT_RESTART: RestartPolicy = { condition: "any", delayMs: 1_000, maxAttempts: 0, windowMs: 0 };
 
-/** Docker Compose also accepts the values of `restart` in `restart_policy.condition`. */
+/**
+ * The keywords for `restart_policy.condition`. Like Docker Compose, davit also accepts the values of the `restart` key
+ * there, such as `always`.
+ */
 const CONDITION_BY_KEYWORD = {
   any: "any",
   always: "any",

@@ -1,6 +1,6 @@
-// Validates values that the container engine would check only when it creates or starts a container. If every engine
-// rejects a value, it is reported as a problem. If only some engines reject it, or it cannot work, it gets a warning.
-// Pure.
+// Validates values that the container engine would check only when it creates or starts a container. A value that every
+// engine rejects is reported as a problem. A value that only some engines reject gets a warning, and so does a value
+// that is accepted but cannot work. Pure.
 
 import { isIP } from "node:net";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";

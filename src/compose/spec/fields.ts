@@ -11,8 +11,9 @@ import { parseDuration } from "./values.ts";
 const MAX_MICROS = 2 ** 52;
 
 /**
- * Reads the fields of one spec part, using the reader in each key's row. It iterates over the keys in the file, because
- * most services use only a few.
+ * Reads the fields of one part of the service spec, such as `container`. Each key's row in `rows` names the field and
+ * the function that reads its value. The loop goes over the keys in the file instead of all rows, because most services
+ * use only a few keys.
  */
 export function readFields(
   reader: Reader,

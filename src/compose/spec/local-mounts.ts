@@ -38,8 +38,8 @@ type LocalFolder = Omit<LocalMount, "mustExist"> & {
 };
 
 /**
- * Checks whether the deployed stack already has a volume for a folder. If the folder is the `device` of a declared
- * volume, `volume` is that volume's name, and a deployed volume with this name also counts.
+ * Checks whether the deployed stack already has a volume for a folder. `volume` is set if the Compose file declares a
+ * volume whose `device` is this folder. It is that volume's name, and a deployed volume with this name also counts.
  */
 export type HasVolume = (stack: string, folder: string, volume?: string) => boolean;
 
@@ -136,8 +136,8 @@ export class LocalMounts {
   }
 
   /**
-   * Returns the entries to send to the nodes ("small" means that the folder is within the size limits). If the folder
-   * is too large or unreadable, reports a problem and returns undefined.
+   * Returns the folder's entries, which are sent to the nodes. If the folder is too large or unreadable, reports a
+   * problem and returns undefined. The kind `small` means that the folder is within the size limits.
    */
   #entriesOf(
     mount: LocalFolder,

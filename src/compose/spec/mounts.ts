@@ -26,7 +26,7 @@ export type MountContext = {
 
 type ParsedMount = {
   readonly source: string;
-  /** The source uses the local ${PWD} or ${HOME}, so it is not a path on a node. */
+  /** True if the source path uses `${PWD}` or `${HOME}` of the user's machine. It is then not a path on a node. */
   readonly usesLocalVariable: boolean;
   readonly target: string;
   readonly readOnly: boolean;

@@ -57,8 +57,8 @@ export function readNetworks(
 }
 
 /**
- * Reads the `networks` key of a service. Without it, the service joins the default network. `nameOf` returns the full
- * name of a declared network.
+ * Reads the `networks` key of a service. Without that key, the service joins the default network. `nameOf` returns the
+ * full name of a declared network.
  */
 export function readAttachments(
   reader: Reader,

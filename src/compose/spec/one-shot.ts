@@ -1,6 +1,6 @@
 // Warns about services that are probably meant to run once. Without `restart:`, Docker Compose never restarts a
-// container, but davit always does. Most services without that key are servers. So a service gets the warning only if
-// it looks like a setup or migration script. Pure.
+// container, but davit always does. Most services without that key are servers, for which restarts are right. So only a
+// service that looks like a setup or migration script gets the warning. Pure.
 
 import type { ServiceSpec } from "../../core/model/service-spec.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";

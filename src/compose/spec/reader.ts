@@ -247,8 +247,8 @@ export class Reader {
 }
 
 /**
- * Guesses the intended key. An exact match in a nested mapping is preferred to a key at this level that differs by two
- * letters.
+ * Guesses the intended key. It first looks for a valid key that differs by one letter, then for the same key in a
+ * nested mapping, then for a valid key that differs by two letters.
  */
 function suggestKey(
   key: string,

@@ -1,5 +1,6 @@
-// Reads the options that are passed to the container engine. Each option comes from one Compose key, whose row in the
-// key table (keys/services.ts) says how to read it. Only device requests come from two Compose keys. Pure.
+// Reads the options that are passed to the container engine. Most options come from one Compose key. That key's row in
+// the key table (keys/services.ts) says how to read it. The exception is device requests, which come from two keys.
+// Pure.
 
 import type { RuntimeOptions } from "../../core/model/service-spec.ts";
 import type { KeyRow } from "../keys/row.ts";

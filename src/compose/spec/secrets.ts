@@ -1,5 +1,5 @@
-// Reads the top-level `secrets` and their uses in services. Values from files and variables are read here; commands run
-// and files are decrypted later, at deploy time. Only secrets that a service uses are read.
+// Reads the top-level `secrets` and their uses in services. Values from plain files and variables are read here. Values
+// that need a command or decryption are read later, at deploy time. A secret is read only if a service uses it.
 
 import type { SecretMount } from "../../core/model/mounts.ts";
 import { secretValueProblem } from "../../core/model/secret.ts";
@@ -194,7 +194,10 @@ const AGE_HEADERS = ["age-encryption.org/v1\n", "-----BEGIN AGE ENCRYPTED FILE--
 const SOPS_VALUE = "ENC[AES256_GCM,data:";
 const SOPS_METADATA = /^sops:|^sops_version=|^\[sops\]|"sops": ?\{/m;
 
-/** Returns the program that decrypts the file, if it is encrypted with age or SOPS. */
+/**
+ * Returns the program that decrypts the file, `age` or `sops`. Returns undefined if the file was not encrypted with
+ * either.
+ */
 export function detectDecrypter(bytes: Uint8Array): Decrypter | undefined {
   const text = Buffer.from(bytes).toString("latin1");
   if (AGE_HEADERS.some((header) => text.startsWith(header))) return "age";

@@ -82,7 +82,8 @@ export type VolumeNamingContext = {
 };
 
 /**
- * Derives a volume name from a path: `./data/db` → `shop_data-db`. `id` makes the name unique if it is already taken.
+ * Derives a volume name from a path: `./data/db` → `shop_data-db`. If that name is already taken, `id` is used to make
+ * it unique.
  */
 export function nameVolume({ stack, hash, names }: VolumeNamingContext, path: string, id: string): string {
   const part = path

@@ -25,7 +25,10 @@ import { absolutePath, isRemote, rebaseFile } from "./paths.ts";
 
 /** The maximum number of files per stack. */
 const MAX_FILES = 500;
-/** The maximum number of values in all files together. An aliased value counts once per use. */
+/**
+ * The maximum number of values in all files together. A value that YAML aliases refer to is counted again for each
+ * alias.
+ */
 const MAX_STACK_NODES = 2 * MAX_NODES;
 const MAX_INCLUDE_DEPTH = 20;
 

@@ -1,4 +1,4 @@
-// Defines the file system interface of the Compose loader. The rest of this module works only on strings.
+// Defines the interface through which the Compose loader reads files. The loader itself does not access the disk.
 
 import type { FolderEntry } from "../../core/model/folder-contents.ts";
 

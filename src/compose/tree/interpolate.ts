@@ -32,7 +32,7 @@ type Trace = { readonly missing: string[]; readonly used: string[] };
 
 class InterpolationError extends Error {}
 
-/** Throws an error with a readable message if a required variable is missing or a ${ is not closed. */
+/** Throws an error with a readable message if a required variable is missing, or if `${` has no closing brace. */
 export function interpolateText(text: string, environment: Environment): Interpolated {
   const trace: Trace = { missing: [], used: [] };
   return { text: expand(text, environment, trace, 0), ...trace };
@@ -111,8 +111,8 @@ function valueOf(environment: Environment, name: string): string | undefined {
 }
 
 /**
- * Records likely causes of problems, to explain them later: the names of unset variables by location, the interpolation
- * errors, and Unicode spaces that YAML does not treat as whitespace.
+ * Records the likely causes of problems, so that the problems can be explained later. The causes are unset variables
+ * (their names, by location), interpolation errors, and Unicode spaces that YAML does not treat as whitespace.
  */
 export type VariableTrail = {
   readonly unsetVariables: Map<string, readonly string[]>;

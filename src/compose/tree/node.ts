@@ -38,8 +38,8 @@ export type Problem = {
   readonly path: string;
   readonly message: string;
   /**
-   * The path of a local folder. davit turns a writable local folder into a volume. If this field is set, the problem
-   * applies only until that volume exists.
+   * Set if the problem concerns a writable local folder: the path of that folder. davit turns such a folder into a
+   * volume. The problem no longer applies after that volume has been created.
    */
   readonly folder?: string;
 };

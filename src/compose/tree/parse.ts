@@ -8,8 +8,8 @@ import { findUnicodeSpaces } from "./unicode-spaces.ts";
 /** Maximum size of a file. Hand-written files are much smaller: the largest published examples are under 100 KB. */
 export const MAX_FILE_BYTES = 2 * 1024 * 1024;
 /**
- * The maximum number of nodes after aliases and merge keys are expanded. It allows a few hundred services and stops
- * alias bombs.
+ * The maximum number of YAML nodes after aliases and merge keys (`<<`) are expanded. It is enough for a few hundred
+ * services. It rejects alias bombs: small files whose aliases expand to a huge tree.
  */
 export const MAX_NODES = 200_000;
 const MAX_DEPTH = 64;
@@ -17,7 +17,7 @@ const MAX_DEPTH = 64;
 export type ParsedFile = {
   readonly root: ComposeNode | undefined;
   readonly problems: readonly Problem[];
-  /** The number of values in the tree. An aliased value counts once per use. */
+  /** The number of values in the tree. A value that YAML aliases refer to is counted again for each alias. */
   readonly nodeCount: number;
   /** Messages about Unicode spaces that YAML does not treat as whitespace, by line number. */
   readonly unicodeSpaces: ReadonlyMap<number, string>;

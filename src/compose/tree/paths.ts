@@ -28,7 +28,9 @@ export function rebasePath(path: string, from: string, to: string): string {
   return relative.startsWith("..") ? relative : `./${relative}`;
 }
 
-/** Rewrites the paths of a whole file in directory `from` to be relative to `to`. */
+/**
+ * Rewrites the paths in a whole Compose file. They are relative to the directory `from`, and become relative to `to`.
+ */
 export function rebaseFile(root: MapNode, from: string, to: string): MapNode {
   if (from === to) return root;
   const rebase = createRebaser(from, to);
@@ -51,7 +53,7 @@ export function bindsFolder(options: ComposeNode | undefined): options is MapNod
   return mountOptions?.kind === "scalar" && mountOptions.text.split(",").includes("bind");
 }
 
-/** Rewrites the paths of one service from a file in directory `from` to be relative to `to`. */
+/** Rewrites the paths in one service. They are relative to the directory `from`, and become relative to `to`. */
 export function rebaseService(node: ComposeNode, from: string, to: string): ComposeNode {
   if (from === to || node.kind !== "map") return node;
   const rebase = createRebaser(from, to);

@@ -1,5 +1,6 @@
 // Detects Unicode spaces that YAML does not treat as whitespace. They look like normal spaces and usually come from
-// text copied from web pages or documents. If such a line has a problem, its message mentions the space. Pure.
+// text copied from web pages or documents. If a line with such a space has a problem, the problem's message mentions
+// the space. Pure.
 
 const UNICODE_SPACE = /[\u00a0\u1680\u2000-\u200b\u202f\u205f\u3000\ufeff]/;
 const NO_BREAK_SPACE = "\u00a0";

@@ -1,7 +1,7 @@
-// Reads `x-davit.function`, which makes a service a serverless function: it runs a source file instead of an image. By
-// this point, the service has been given default Compose keys and parsed like any other service. This module adds the
-// mount for the bundled code. If the function has a schedule, it also adds a job that runs once per scheduled time,
-// regardless of the replica count. Pure.
+// Reads `x-davit.function`, which makes a service a serverless function: it runs a source file instead of an image.
+// Before this module runs, the service gets default Compose keys and is parsed like any other service. This module adds
+// the mount for the bundled code. If the function has a schedule, the module also adds a job. That job runs once at
+// each scheduled time, regardless of the replica count. The module has no side effects.
 
 import { posix } from "node:path";
 import { FOLDER_ROOT } from "../../core/model/folder-contents.ts";

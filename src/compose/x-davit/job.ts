@@ -34,7 +34,7 @@ export const JOB_KEYS: KeyTable = {
 const COUNT = { min: 1, max: 10_000, whole: true } as const;
 const HISTORY_RANGE = { min: 1, max: MAX_RUN_HISTORY, whole: true } as const;
 
-/** How late a scheduled run may start by default. A nightly run is still useful if it starts an hour late. */
+/** The default limit on how late a scheduled run may start. A nightly run is still useful if it starts an hour late. */
 const DEFAULT_STARTING_DEADLINE_MS = 3_600_000;
 const DEFAULT_RUN_HISTORY_LIMIT = 10;
 const DEFAULT_TIMEZONE = "UTC";
@@ -70,7 +70,7 @@ export function readJobMode(reader: Reader, { job }: JobKeys, replicas: number |
 export type JobContext = {
   readonly reader: Reader;
   readonly nextRunTime: NextRunTime;
-  /** Returns the full name of a service in this file. Other names are returned unchanged. */
+  /** Returns the full name of a service in the same Compose file. Other names are returned unchanged. */
   readonly serviceName: (key: string) => string;
 };
 

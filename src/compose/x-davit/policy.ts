@@ -18,8 +18,8 @@ export const POLICY_KEYS: KeyTable = {
 type Port = AllowedCaller["ports"][number];
 
 /**
- * Reads `[{from: api, ports: [8080, 53/udp]}]`. An empty list denies all callers. `toFullName` expands the names of
- * services in this file and leaves other names unchanged.
+ * Reads `[{from: api, ports: [8080, 53/udp]}]`. An empty list denies all callers. `toFullName` expands the name of a
+ * service in the same Compose file, and leaves other names unchanged.
  */
 export function readPolicy(
   reader: Reader,

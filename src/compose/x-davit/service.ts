@@ -104,8 +104,8 @@ export type PlacementOptions = Pick<
 >;
 
 /**
- * `ownName` is the full name of this service. `fullName` expands the names of services in this file and leaves other
- * names unchanged.
+ * Reads the `x-davit` keys that control where tasks are placed. `ownName` is the full name of this service. The
+ * function `fullName` expands the name of a service in the same Compose file, and leaves other names unchanged.
  */
 export function readPlacementOptions(
   reader: Reader,

@@ -23,8 +23,8 @@ const HEADERS_TIMEOUT_MS = 10_000;
 /** Maximum length of a streamed line. The agent truncates its log lines, so only a faulty agent exceeds this. */
 const MAX_LINE_CHARS = 1024 * 1024;
 /**
- * Maximum size of a response. The largest one holds a command's stdout and stderr (1 MiB each), and JSON escaping can
- * turn one character into six.
+ * Maximum size of a response. The largest response holds a command's stdout and stderr, 1 MiB each. JSON escaping can
+ * turn one character into six, so that response can reach 12 MiB.
  */
 const MAX_RESPONSE_CHARS = 16 * 1024 * 1024;
 
@@ -35,9 +35,9 @@ export type AgentClientInput = {
 };
 
 /**
- * All methods reject with `not_found` if the agent responds with 404, as an older agent does for unknown endpoints.
- * They reject with `conflict` and the agent's hint if it refuses because of the state of its host. Other failures reject
- * with `unavailable`.
+ * All methods reject with `not_found` if the agent responds with 404, as an older agent does for unknown endpoints. If
+ * the agent refuses a request because of the state of its host, they reject with `conflict` and the agent's hint. After
+ * other failures, they reject with `unavailable`.
  */
 export type AgentClient = {
   /** `timeoutMs` limits the whole exchange. Without it, the request ends only with the response or the connection. */

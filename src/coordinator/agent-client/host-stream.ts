@@ -108,7 +108,7 @@ function checkExit(action: string, payload: Uint8Array): void {
   const { exitCode, said: errorOutput } = JSON.parse(new TextDecoder().decode(payload)) as HostStreamExit;
   if (exitCode === 0) return;
   const lines = errorOutput.split("\n").slice(-4).join("; ");
-  // tar reports a full disk only as a short write.
+  // When the disk is full, `tar` reports only that it wrote too few bytes.
   const cause = /^tar: .*: Wrote only \d+ of \d+ bytes/m.test(errorOutput) ? "the disk is full: " : "";
   throw new DavitError("unavailable", `${action}: ${cause}${lines === "" ? `exit code ${exitCode}` : lines}`);
 }

@@ -1,4 +1,5 @@
-// Opens the streams of `davit run`, `cp` and `port-forward` to a task's container. All of them carry exec frames.
+// Opens the streams of `davit run`, `cp` and `port-forward` to a task's container. All of them use the same frame
+// format as `exec`.
 
 import type { Duplex } from "node:stream";
 import { DavitError } from "../../core/model/errors.ts";
@@ -34,7 +35,7 @@ export async function openTaskStream(
   }
 }
 
-/** Docker resolves the path inside the container, so the image needs no tar. */
+/** Docker resolves the path inside the container, so the image does not need the `tar` program. */
 function copyArgv({ containerId, path, direction }: TaskStreamRequest & { readonly kind: "copy" }): readonly string[] {
   const containerPath = `${containerId}:${path}`;
   return direction === "download" ? ["docker", "cp", containerPath, "-"] : ["docker", "cp", "-", containerPath];

@@ -1,6 +1,6 @@
 // Issues a certificate for every host name in a route, and renews it before it expires. The internal CA issues
-// immediately, while ACME orders run one at a time. A pure function decides which certificates are due; each of them is
-// called a `need`. Results are stored, so the work continues after a restart.
+// certificates immediately. Orders to the ACME server run one at a time. `planCertificates` decides which certificates
+// are due. This file calls a due certificate a `need`. Results are stored, so the work continues after a restart.
 
 import {
   classifyCertificate,

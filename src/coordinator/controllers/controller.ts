@@ -28,7 +28,10 @@ export type ControllerContext = {
 export type ControllerOptions = {
   /** Shown by `davit status --verbose`, and in the log. */
   readonly name: string;
-  /** Wakes the controller after each commit with a matching change. "any change" includes changes of node presence. */
+  /**
+   * A function wakes the controller after each commit that has a matching change. The value `"any change"` wakes it
+   * after every commit, and also when node presence changes.
+   */
   readonly wakeOn?: "any change" | ((change: Change) => boolean);
   /** Delay before a failed run is retried. */
   readonly retryMs?: number;

@@ -11,7 +11,7 @@ const MAX_BACKOFF_MS = 60_000;
 /** How long the failure history of a key is kept without a retry. After this time the job is probably obsolete. */
 const FAILURE_RETENTION_MS = 600_000;
 
-/** Returned by a job to request a retry after a failure that it has already saved or logged. */
+/** A job returns this value to request a retry. The job has already saved or logged its failure. */
 export type Retry = { readonly reason: string };
 /** Resolves with undefined on success. */
 export type Job = () => Promise<Retry | undefined>;

@@ -1,5 +1,6 @@
-// Builds a node's assignments (the tasks that it must run) from the committed state, as sections with a hash each. Task
-// sections are cached per record: records are immutable, so an unchanged record yields an unchanged section.
+// Builds a node's assignments (the tasks that it must run) from the committed state. The assignments are divided into
+// sections, each with a hash. Task sections are cached per record. Records are immutable, so an unchanged record yields
+// an unchanged section.
 
 import type { NodeId } from "../../core/model/ids.ts";
 import type { ServiceVersion, Task } from "../../core/model/records.ts";

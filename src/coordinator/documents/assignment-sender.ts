@@ -28,10 +28,10 @@ export type AssignmentSenderInput = {
 
 export class AssignmentSender {
   readonly #input: AssignmentSenderInput;
-  /** The hash of each section that the agent will have once it has read everything sent. */
+  /** The hash of each section that the agent will have after it has read all frames sent so far. */
   readonly #sentHashes: Map<string, string>;
   readonly #sizes = new WeakMap<Section, number>();
-  /** The version that the agent will have once it has read everything sent. */
+  /** The version that the agent will have after it has read all frames sent so far. */
   #sentVersion: DocumentVersion | undefined;
   #targetVersion: DocumentVersion | undefined;
   /** The version that the agent last reported. */

@@ -172,8 +172,8 @@ export class RoutesUpdateCache {
 }
 
 /**
- * Returns the sections to put and to drop. Returns undefined if nothing differs and the node already has routes
- * (`hasBase`).
+ * Returns the new and changed sections (`put`) and the keys of removed sections (`drop`). Returns undefined if nothing
+ * differs and the node already has routes (`hasBase`).
  */
 function diffSections(
   sentHashes: Hashes,

@@ -20,7 +20,7 @@ const GZIP_LEVEL = 2;
 export type ImageClient = {
   /** Offers an image to the node. The response says whether the node has the image, and how many of its layers. */
   offer(node: Node, offer: ImageOffer): Promise<ImageOfferResponse>;
-  /** Resolves with the number of bytes sent, once the engine has loaded the image. */
+  /** Sends the image to the node. Resolves after the engine has loaded it, and returns the number of bytes sent. */
   load(node: Node, image: StoredImage, knownLayers: number): Promise<number>;
   /** Sends the list of images to keep. The node removes the other stored images. */
   keep(node: Node, request: KeepImagesRequest): Promise<KeepImagesResponse>;

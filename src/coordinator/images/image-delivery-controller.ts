@@ -1,6 +1,6 @@
-// Sends images that are stored on the coordinator to the nodes whose tasks are waiting for them, and sends each node
-// the list of images to keep. `hosts` is the client for these requests. All work is derived from the cluster state, so
-// after a restart or a lost connection a step is simply repeated.
+// Sends images that are stored on the coordinator to the nodes whose tasks are waiting for them. It also sends each
+// node the list of images to keep. All work is derived from the cluster state, so after a restart or a lost connection
+// a step is simply repeated.
 
 import { keptReferences } from "../../core/commands/images.ts";
 import { reasonOf } from "../../core/model/errors.ts";

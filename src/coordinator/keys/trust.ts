@@ -20,8 +20,8 @@ export type TrustInput = {
   readonly epoch: Epoch;
   readonly clock: Clock;
   /**
-   * Returns a signer for the newest of the keys with these IDs. If none of them still exists, it uses the cluster's
-   * newest key.
+   * Returns a signer that uses the newest key in `keyIds`. If none of those keys exists any more, the signer uses the
+   * cluster's newest key.
    */
   readonly signerFor: (keyIds: readonly string[] | undefined) => Signer;
   /** Returns a verifier for one public key (JWK text). */

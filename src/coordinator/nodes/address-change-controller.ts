@@ -1,7 +1,7 @@
-// Finds the new address of a lost node. WireGuard records the address that each peer last sent from, so the other nodes
-// have it. The controller asks them, checks that the node's SSH server answers there, and suggests the command that
-// updates the node. It does not change the address itself, because the new one may be temporary. `hosts` gives access
-// to the nodes' machines, while `newHosts` holds the new IP addresses that were found.
+// Finds the new address of a lost node. WireGuard records the source address of each peer's last packet, so the other
+// nodes know the new address. The controller asks them for it, checks that the node's SSH server answers at that
+// address, and suggests the command that updates the node. The controller does not change the address itself, because
+// the new one may be temporary.
 
 import { isIPv4 } from "node:net";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -11,7 +11,10 @@ import { formatAddress } from "../../ssh/target.ts";
 import { Controller, type ControllerContext } from "../controllers/controller.ts";
 import type { AccessLinks } from "./node-access.ts";
 
-/** Peers learn a new address with the node's next packet, which comes within WireGuard's keep-alive of 25 s. */
+/**
+ * Time between checks. Peers learn a new address from the node's next packet. WireGuard's keep-alive sends a packet at
+ * least every 25 s.
+ */
 const CHECK_INTERVAL_MS = 5_000;
 const QUERY_TIMEOUT_MS = 5_000;
 
@@ -54,8 +57,8 @@ export class AddressChangeController extends Controller {
   }
 
   /**
-   * Returns the address that each WireGuard key last sent from. Empty if the query fails, for example in a cluster
-   * without WireGuard.
+   * Returns the last source address of each peer, keyed by the peer's WireGuard key. Empty if the query fails, for
+   * example in a cluster without WireGuard.
    */
   async #readEndpoints(peer: Node): Promise<ReadonlyMap<string, string>> {
     const result = await this.#hosts

@@ -93,8 +93,8 @@ function createFileMapper(clock: Clock): (path: string) => Uint8Array {
 
   function release(path: string): void {
     mappings.delete(path);
-    // Force a collection. The garbage collector sees only a small object, not its 60 MB mapping, and would keep it for
-    // hours.
+    // Force garbage collection. The collector sees only a small object, not its 60 MB mapping, and would otherwise keep
+    // the mapping for hours.
     Bun.gc(true);
   }
 

@@ -79,8 +79,8 @@ export class HostCleanupController extends Controller {
   }
 
   /**
-   * Pauses the cleanup during a join. Resolves once no uninstall is running, with a function to call when the join has
-   * finished.
+   * Pauses the cleanup during a join, and waits until no uninstall is running. Returns a function that resumes the
+   * cleanup. Call that function when the join has finished.
    */
   async pause(): Promise<() => void> {
     this.#activeJoins += 1;

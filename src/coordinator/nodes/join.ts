@@ -1,6 +1,6 @@
-// Joins a host to the cluster. ssh/bootstrap sets up the host itself, while this file reserves a name and a subnet,
-// commits the node record and waits for the first session. Several joins can run at once, and their reservations never
-// overlap.
+// Joins a host to the cluster. The code in `ssh/bootstrap` sets up the host itself. This file reserves a name and a
+// subnet, commits the node record and waits for the first session. Several joins can run at once, and their
+// reservations never overlap.
 
 import { isIP } from "node:net";
 import type { JoiningHost } from "../../api/backend.ts";
@@ -76,8 +76,8 @@ export class NodeJoiner {
   }
 
   /**
-   * Resolves with the node's ID once it is ready. Rejects with a DavitError, and calling it again continues where it
-   * stopped. `actor` is the caller's name for the audit log.
+   * Resolves with the node's ID when the node is ready. Rejects with a `DavitError`. After a failure, another call
+   * continues where the join stopped. `actor` is the caller's name for the audit log.
    */
   async join(
     request: JoinRequest,

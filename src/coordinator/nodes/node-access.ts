@@ -38,7 +38,7 @@ export async function releaseJumpHosts(
   const usedHops = [...state.node.values()].flatMap(({ jump }) => jump);
   const pendingCleanups = [...state.removedNode.values()].filter(({ cleanup }) => cleanup !== undefined);
   const messages: string[] = [];
-  // The last jump host comes first, because it is reached through the others.
+  // Start with the last jump host, because it is reached through the others.
   for (const [index, hop] of [...node.jump.entries()].toReversed()) {
     const isSameLogin = ({ user, hostKey }: typeof hop): boolean => user === hop.user && hostKey === hop.hostKey;
     if (usedHops.some(isSameLogin)) continue;

@@ -12,7 +12,10 @@ import { resolveTarget } from "../../ssh/config/resolve.ts";
 import { STATE_DIR } from "../../ssh/paths.ts";
 import type { SshConnections } from "../host-operations.ts";
 
-/** The file "work.json" holds the node's assignments (the tasks that it must run). */
+/**
+ * Reads the agent's state files over SSH. The file `work.json` holds the node's assignments (the tasks that it must
+ * run).
+ */
 export async function readLegacyAgentState(
   { clusterKey, handshakeLimits }: Omit<SshConnections, "links">,
   node: Node,

@@ -1,5 +1,5 @@
-// Queries nodes for their stored state without becoming their coordinator. This works with the keys from a backup, as
-// long as the node still trusts one of them.
+// Queries nodes for their stored state without becoming their coordinator. A query can use the keys from a backup, as
+// long as the node still trusts one of those keys.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeStateReport } from "../../core/model/node-state-report.ts";

@@ -240,8 +240,8 @@ function adoptionOf(
 }
 
 /**
- * Saves the updated state and the epochs that the nodes have accepted. An epoch is the sequence number of a coordinator
- * run. A node accepts a coordinator only if the coordinator knows the node's latest epoch.
+ * Saves the updated state and the epochs that the nodes have accepted. An epoch is a sequence number that increases
+ * with each start of a coordinator. A node accepts a coordinator only if the coordinator knows the node's latest epoch.
  */
 async function save(
   { clock }: RestorerInput,

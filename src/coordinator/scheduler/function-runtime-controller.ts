@@ -1,5 +1,6 @@
-// Restarts functions (services that run a source file instead of an image) once an upgrade has installed a new function
-// runtime on the nodes. Checks at start-up and after each change to a node.
+// Restarts serverless functions after an upgrade has installed a new function runtime on the nodes. A serverless
+// function is a service that runs a source file instead of an image. The controller checks at start-up and after each
+// change to a node.
 
 import { syncFunctionRuntime } from "../../core/commands/function-runtime.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";

@@ -7,7 +7,7 @@ import type { NodeId, ServiceId } from "../../core/model/ids.ts";
 import type { ActivityFrame } from "../../core/protocol/frames.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
-/** Time between checks. They are periodic because a disconnected node may have returned. */
+/** Time between checks. The controller checks regularly, because a disconnected node may have returned. */
 const CHECK_INTERVAL_MS = 5_000;
 
 export class ScaleToZeroController extends Controller {

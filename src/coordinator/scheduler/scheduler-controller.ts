@@ -1,5 +1,6 @@
 // Runs the planner and commits its steps until the plan is empty. Each run starts from the current state, so a missed
-// wake-up only causes a delay. One run is active at a time, and time-based steps schedule an exact wake-up.
+// wake-up only causes a delay. Only one run is active at a time. If a step is due at a later time, the controller wakes
+// up at exactly that time.
 
 import { idFromBytes, ID_BYTES, idSourceFrom } from "../../core/model/ids.ts";
 import type { NextRunTime } from "../../core/model/job.ts";
@@ -30,7 +31,9 @@ const MAX_STEPS = 500;
 const SLOW_RUN_MS = 20;
 /** Delay after a failed run. Rejected commits are rare, and a persistent error must not flood the log. */
 const RETRY_MS = 1_000;
-/** Maximum time between runs. An idle run costs microseconds, and this bounds the delay after a missed wake-up. */
+/**
+ * Maximum time between runs. It limits the delay after a missed wake-up. A run without work takes only microseconds.
+ */
 const MAX_SLEEP_MS = 30_000;
 /** Time between runs while services are overdue for their periodic recheck. Each run rechecks only a few. */
 const RECHECK_SLEEP_MS = 1_000;
@@ -146,7 +149,10 @@ export class SchedulerController extends Controller {
     return { changes, events, result: { steps, wakeAtMs, isTruncated, durationMs } };
   }
 
-  /** Logs an error if a periodic recheck finds work. The cache then missed a change, and the work is done late. */
+  /**
+   * Logs an error if a periodic recheck finds work. Such work means that the cache missed a change, so the work is done
+   * late.
+   */
   #logMissedChanges(recheckedIds: readonly string[], { steps, upToDate }: Plan, state: State): void {
     if (recheckedIds.length === 0 || steps.length >= MAX_STEPS) return;
     const upToDateIds = new Set<string>(upToDate.map(({ id }) => id));

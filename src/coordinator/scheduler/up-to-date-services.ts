@@ -28,8 +28,8 @@ export class UpToDateServices {
   }
 
   /**
-   * Invalidates entries after changes in node presence, then returns a predicate for the services that the planner can
-   * skip.
+   * Invalidates entries after changes in node presence (reachability). Then returns a function that says whether the
+   * planner can skip a service.
    */
   skipPredicate(world: World, nowMs: number): (id: string) => boolean {
     const { failoverSuspended, shuttingDown = new Set() } = world;

@@ -83,9 +83,9 @@ export class CoordinatorVotes {
   }
 
   /**
-   * Counts the votes again if the result is undecided. Call it when nodes have changed. Once the majority has accepted
-   * this coordinator, only a new refusal can change the result. Removing a node cannot, because it does not show that
-   * the coordinator's data is stale.
+   * Counts the votes again if the result is undecided. Call it when nodes have changed. After the majority has accepted
+   * this coordinator, only a new refusal can change the result. The removal of a node does not change it, because a
+   * removal is no sign that the coordinator's data is stale.
    */
   recount(): void {
     if (this.#acceptance.verdict === "undecided") this.#evaluate();

@@ -1,6 +1,6 @@
-// Runs one session with one agent. It performs the handshake (the frames challenge, open and welcome), answers
-// heartbeats with lease renewals, and sends the node its assignments (tasks to run) and routes (network configuration).
-// The agent's reports are passed to `events`.
+// Runs one session with one agent. The session starts with a handshake of three frames: `challenge`, `open` and
+// `welcome`. It then answers heartbeats with lease renewals, and sends the node its assignments (tasks to run) and
+// routes (network configuration). The agent's reports are passed to the `SessionEvents` callbacks.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
@@ -39,7 +39,7 @@ export interface SessionEvents {
   onMetrics(id: NodeId, frame: NodeMetricsFrame): void;
   onActivity(id: NodeId, frame: ActivityFrame): void;
   onProgress(id: NodeId, progress: Partial<NodeProgress>): void;
-  /** Called when the node's host starts or stops shutting down. */
+  /** Called with true when the node's host begins to shut down. Called with false each time the agent connects. */
   onLeaving(id: NodeId, isShuttingDown: boolean): void;
   onClosed(session: NodeSession, reason: string): void;
   /** Called when the agent refuses this coordinator because it has accepted another one. */

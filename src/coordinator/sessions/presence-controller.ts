@@ -1,5 +1,6 @@
-// Monitors the nodes' leases, which their heartbeats renew. Probes silent (unresponsive) nodes through other nodes, and
-// records when a node is lost or returns. core/lease decides each node's presence: ready, silent or lost.
+// Monitors the leases of the nodes. Each heartbeat renews a node's lease. The controller probes silent (unresponsive)
+// nodes through other nodes, and records when a node is lost or returns. The code in `core/lease` decides each node's
+// presence: `ready`, `silent` or `lost`.
 
 import { reasonOf } from "../../core/model/errors.ts";
 import { asId, type NodeId } from "../../core/model/ids.ts";
@@ -80,8 +81,8 @@ export class PresenceController extends Controller {
   }
 
   /**
-   * A function that returns how long a node has sent no heartbeat. It measures up to now instead of up to the last
-   * tick, because timers depend on the result.
+   * A function that returns the time since a node's last heartbeat. The time is measured until now, not until the last
+   * lease check, because timers depend on the result.
    */
   get unresponsiveMs(): (id: NodeId) => number {
     const table = this.#leases;
@@ -94,9 +95,9 @@ export class PresenceController extends Controller {
   }
 
   /**
-   * Refreshes presence if a tick is overdue. Call it before planning. After this process was paused, the planner could
-   * otherwise run before the next tick and use stale presence: nodes would seem silent only because of the pause, or
-   * seem connected although they are not.
+   * Refreshes presence if a lease check is overdue. Call it before planning. Without it, the planner could use stale
+   * presence after this process was paused. Nodes would then seem silent only because of the pause, or seem connected
+   * although they are not.
    */
   refreshIfStale(): void {
     if (this.context.clock.bootMs() - this.#leases.lastTickMs > TICK_MS) this.#evaluate();

@@ -1,7 +1,7 @@
-// Collects the status reports of agents and commits them in batches. Urgent reports are committed almost immediately,
-// because the planner waits for them (for example, a task became healthy or exited). Other reports wait up to BATCH_MS,
-// so that starting thirty containers causes a few commits instead of a hundred. Reports about another node's tasks are
-// ignored.
+// Collects the status reports of agents and commits them in batches. Urgent reports (for example, a task became healthy
+// or exited) are committed almost immediately, because the planner waits for them. Other reports wait up to `BATCH_MS`,
+// so that starting thirty containers causes a few commits instead of a hundred. If an agent reports on a task of
+// another node, the report is ignored.
 
 import { serviceNameOf, shownState, taskName } from "../../core/facts/tasks.ts";
 import { DavitError, DiskFullError, reasonOf } from "../../core/model/errors.ts";

@@ -1,6 +1,7 @@
-// Throttles the sending of routes (the network configuration) to nodes. Normally they are sent immediately. With many
-// nodes and large changes, they are sent in short time slices, followed by a pause as long as the sending took, so that
-// heartbeats and API requests are not delayed. Commits made meanwhile are merged into one update.
+// Throttles the sending of routes (the network configuration) to nodes. Normally routes are sent immediately. With many
+// nodes and large changes, they are sent in short time slices, so that heartbeats and API requests are not delayed. A
+// pause follows the last slice. Its length equals the time spent sending. Commits made meanwhile are merged into one
+// update.
 
 import type { Clock } from "../../ports/clock.ts";
 import type { NodeSession } from "./node-session.ts";

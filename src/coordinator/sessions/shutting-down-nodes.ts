@@ -46,8 +46,8 @@ export class ShuttingDownNodes {
   }
 
   /**
-   * Called when the node's session closes, because the host is off or stopped waiting. The node counts as shutting down
-   * until it reconnects.
+   * Called when the node's session closes. The host is then off, or it no longer waits for its tasks to move. The node
+   * counts as shutting down until it reconnects.
    */
   onSessionClosed(id: NodeId): void {
     this.#lastSentCounts.delete(id);

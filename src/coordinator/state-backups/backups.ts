@@ -23,8 +23,8 @@ export type BackupInput = {
 
 /**
  * Returns a function that creates backups one at a time, because each backup needs several times the database's size in
- * memory. `isStateBackup` marks the automatic backups that are stored on nodes. Backups wait for each other, with one
- * exception: a user's backup is rejected while another backup requested by a user is pending.
+ * memory. `isStateBackup` marks the automatic backups that are stored on nodes. A backup normally waits for the
+ * previous one. But if a backup that a user requested is still pending, a second user request is rejected.
  */
 export function createBackups(input: BackupInput): (isStateBackup?: boolean) => Promise<PackedBackup> {
   const serialQueue = new SerialQueue();

@@ -12,7 +12,10 @@ import { parseReading } from "../../core/usage/reading.ts";
 import { canComputeRates, type NodeSample, usageView } from "../../core/usage/usage-view.ts";
 import type { Clock } from "../../ports/clock.ts";
 
-/** Time between the two readings for a first rate. The kernel counts a host's CPU time in steps of 10 ms. */
+/**
+ * Time between the two readings of a node that has no recent reading. It is much longer than 10 ms, the step in which
+ * the kernel counts a host's CPU time.
+ */
 const FIRST_SAMPLE_INTERVAL_MS = 1_000;
 /**
  * Timeout for reading a node, including the time to connect. It is shorter than the 5 s interval at which the watch

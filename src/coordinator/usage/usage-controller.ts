@@ -12,7 +12,9 @@ import { createSampler, readNode, type SamplerInput } from "./sampler.ts";
 
 /** The longest period over which the current usage is averaged. */
 const CURRENT_USAGE_SPAN_MS = 12_000;
-/** How long a measurement is cached. This limits the queries to nodes, however many requests arrive. */
+/**
+ * How long a measurement is cached. The cache limits the number of queries to nodes, even if many API requests arrive.
+ */
 const CACHE_TTL_MS = 1_500;
 /** Time between saves. A crash loses at most this much of the history. Each save writes the whole file. */
 const SAVE_INTERVAL_MINUTES = 5;

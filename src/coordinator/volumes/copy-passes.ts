@@ -1,7 +1,7 @@
 // Copies a volume into a staging volume on another node, for a move or a replica. Each pass sends the files that have
-// changed since the previous one, and rsync sends only the changed parts of those files. After each pass, the source
-// saves its file list (a "listing") under the ID of the target's folder. The target reports its `folderIds`, so that
-// the source can find the listing to compare with.
+// changed since the previous pass, and `rsync` sends only the changed parts of those files. After each pass, the source
+// node saves its file list (a "listing") under the ID of the target node's folder. The target node reports the IDs of
+// its folders (`folderIds`), so that the source node can find the listing to compare with.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
@@ -100,7 +100,7 @@ async function send(
   );
 }
 
-/** Hosts that joined with davit 0.2.0 or earlier have no rsync yet. */
+/** Installs `rsync` if it is missing. Hosts that joined with davit 0.2.0 or earlier do not have it yet. */
 async function installRsync(host: HostCommands): Promise<void> {
   const has = async (program: string): Promise<boolean> =>
     (await host.exec([program, "--version"], { root: true })).exitCode === 0;

@@ -13,8 +13,8 @@ import { waitForDrain } from "../agent-client/host-stream.ts";
 import { DirectConnectionError, finish, type OperationOptions } from "../agent-client/volume-operations.ts";
 
 /**
- * How long the data between two nodes is relayed through the coordinator after their direct connection has failed. A
- * retry then succeeds even if the direct path connects but drops large packets.
+ * After the direct connection between two nodes has failed, their data is relayed through the coordinator for this
+ * long. This lets a retry succeed even if the direct path connects but drops large packets.
  */
 export const AVOID_DIRECT_MS = 15 * 60_000;
 /** How long one side gets to report its own error after the other has failed. */

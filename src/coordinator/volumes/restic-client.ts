@@ -1,5 +1,5 @@
-// Backs up, lists, restores and verifies volume backups with restic. Old backups are removed only after a complete
-// backup. The snapshot of a failed backup is tagged as incomplete, so that the retention policy never keeps it instead
+// Creates, lists, restores and verifies volume backups with restic. Old backups are removed only after a complete
+// backup. The snapshot of a failed backup is tagged as incomplete, so that the retention policy never keeps it in place
 // of a complete one.
 
 import { emptyVolumeRefusal, failedSnapshotIds, isSameSnapshot } from "../../core/facts/volume-backups.ts";

@@ -1,5 +1,5 @@
-// Installs restic from a node's distribution when it is first needed, and finds the repository format that the restic
-// versions of all nodes can read.
+// Installs restic from the packages of a node's Linux distribution when it is first needed. Also finds a repository
+// format that restic can read on all nodes.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { isResticAtLeast } from "../../core/protocol/restic-output.ts";

@@ -1,8 +1,7 @@
 // Deletes staging volumes (temporary volumes for incoming data) that no operation uses ("owns") any more. They are left
 // behind if the coordinator or a node fails during a move, an import, a restore or a replica sync. A node is checked
 // when it connects, and when an operation on it starts or ends. Volumes that cannot be deleted immediately are recorded
-// as "leftovers", so that users can see them. `hosts` is the client that lists and deletes staging volumes on the
-// nodes.
+// as "leftovers", so that users can see them.
 
 import { ChangeSet } from "../../core/commands/change-set.ts";
 import { leftoversOn, recordLeftovers } from "../../core/commands/volumes/staging-leftovers.ts";
@@ -56,7 +55,9 @@ export class StagingCleanupController extends Controller {
     return CHECK_INTERVAL_MS;
   }
 
-  /** Notes the staging volumes that are in use now, and returns the noted ones whose operation has ended. */
+  /**
+   * Adds the staging volumes that are in use now to `#used`. Returns the names in `#used` whose operation has ended.
+   */
   #endedNames(state: State, nodeId: NodeId): readonly string[] {
     const ownedNames = ownedStagingNames(state, nodeId);
     const endedNames = this.#used.get(nodeId)?.filter((name) => !ownedNames.includes(name)) ?? [];

@@ -1,7 +1,6 @@
 // Creates, verifies and restores volume backups. Each such operation (a "run") is stored in the cluster state and can
-// safely be interrupted and repeated, so it continues after a coordinator restart. `hosts` is the client that runs
-// restic on the nodes. A `stage` is the result of a readiness check: either the reason why a run cannot proceed, or the
-// volume, node and repository to use.
+// safely be interrupted and repeated, so it continues after a coordinator restart. A `readiness` holds either the
+// reason why a run cannot proceed, or the volume, node and repository to use.
 
 import { backupHooksOf } from "../../core/commands/volumes/backup-hooks.ts";
 import {
@@ -119,8 +118,8 @@ export class VolumeBackupController extends Controller {
   }
 
   /**
-   * Starts the pending runs, or records why they must wait. At most one run per volume is started, because parallel
-   * runs would block each other anyway.
+   * Starts each pending run, or records why it must wait. At most one run per volume is started, because parallel runs
+   * would block each other anyway.
    */
   #startRuns(): void {
     const { queue, worldOf } = this.context;

@@ -1,5 +1,5 @@
-// Creates all controllers that work on the data of volumes. A controller's `hosts` input is the client through which it
-// works on the nodes. The coordinator passes clients for real nodes, and the simulator passes fakes.
+// Creates all controllers that work on the data of volumes. The controllers reach the nodes through the clients in
+// `VolumeClients`. The coordinator passes clients for real nodes, and the simulator passes fakes.
 
 import { hasVolumeOperations } from "../../core/facts/volume-transfers.ts";
 import type { Node } from "../../core/model/records.ts";

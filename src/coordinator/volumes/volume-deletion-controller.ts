@@ -1,5 +1,5 @@
-// Deletes the data of removed volumes from nodes, once no task uses the data and the node is reachable. Failures are
-// retried with backoff for as long as the node exists.
+// Deletes the data of removed volumes from nodes. A deletion waits until no task uses the data and the node is
+// reachable. Failures are retried with backoff for as long as the node exists.
 
 import {
   recordDataDeleted,

@@ -1,8 +1,8 @@
 // Keeps copies (replicas) of volumes on other nodes, and promotes a replica to the primary copy when failover is
 // allowed. Most data is copied while the services run. If the services write continuously, their containers are paused
 // while the last changes are copied, so that the replica is a consistent snapshot. An interrupted sync leaves the
-// previous replica intact, and the next attempt resumes it. `hosts` is the client that runs syncs on the nodes, and
-// `store` is the client that lists their volumes and activates copied data. A `stage` is a replica's next action.
+// previous replica intact, and the next attempt resumes the sync. `client` runs syncs on the nodes. `store` lists the
+// nodes' volumes and activates copied data. A `stage` is a replica's next action.
 
 import { shouldAutoPromote, autoPromote } from "../../core/commands/volumes/promote-volume-replica.ts";
 import {

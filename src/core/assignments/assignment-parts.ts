@@ -57,7 +57,7 @@ function rankOf(content: AssignmentSection, status: TaskStatus | undefined): num
   // Send the node section last. An agent touches no container until it has this section, so it cannot remove containers
   // whose tasks arrive in a later part.
   if (content.kind === "node") return 3;
-  // Send logins first, because a task may need one to pull its image.
+  // Send registry logins first, because a task may need one to pull its image.
   if (content.kind === "logins") return 0;
   // Send terminated tasks early: without its status, a finished job would run again.
   const hasEnded = status !== undefined && stateRank(status.state) > stateRank("running");

@@ -1,5 +1,5 @@
-// Builds the sections of a node's assignments, which state what the node should run. They are computed from committed
-// records and are not stored. Pure.
+// Builds the sections of a node's assignments. The assignments describe what the node should run. They are computed
+// from committed records and are not stored. Pure.
 
 import { mountedName } from "../facts/per-replica-volumes.ts";
 import { taskLeaseMs } from "../facts/tasks.ts";
@@ -93,8 +93,8 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
 }
 
 /**
- * For a scheduled run of a function (a service that runs a source file), sets the variables that make the runtime call
- * its `scheduled` handler with the due time.
+ * A function is a service that runs a source file. For a scheduled run of a function, this sets two environment
+ * variables. They make the runtime call the function's `scheduled` handler with the due time.
  */
 function withDueTime(state: State, task: Task, { job }: ServiceSpec, container: ContainerSpec): ContainerSpec {
   if (job === undefined || !isFunction(container)) return container;

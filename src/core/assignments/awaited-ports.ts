@@ -1,4 +1,5 @@
-// Determines the TCP ports on which a task without a health check must listen before it receives connections. Pure.
+// Determines the TCP ports that show whether a task without a health check is ready. The task must listen on them
+// before it receives connections. Pure.
 
 import type { ReadinessPorts } from "../model/assignments.ts";
 import { FUNCTION_PORT, isFunction } from "../model/function.ts";

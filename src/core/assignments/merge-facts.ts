@@ -1,6 +1,6 @@
-// Merges an agent's report about its node (the "facts") into the node's stored status. The fields that the coordinator
-// sets are kept: `lostAtMs` (the times at which the node was lost), `lastSeenAtMs` (when it was lost, if it is still
-// lost) and `recoveredAtMs`. Pure.
+// Merges an agent's report about its node (the "facts") into the node's stored status. The merge keeps the fields that
+// the coordinator sets: `lostAtMs`, `lastSeenAtMs` and `recoveredAtMs`. `lostAtMs` lists the times at which the node
+// was lost. If the node is still lost, `lastSeenAtMs` says since when. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import { mapConditions, type NodeConditions } from "../model/node-conditions.ts";

@@ -56,7 +56,7 @@ export class ChangeSet {
   }
 }
 
-/** The index that the caller expects, or "any" (`*`) for any existing record. */
+/** The index that the caller expects. `"any"` (`If-Match: *`) matches any existing record. */
 export type IfMatch = number | "any";
 
 /** Throws `out_of_sequence` if the record has a different index or no longer exists. */

@@ -15,8 +15,8 @@ import { serviceEvent, withoutLastChange } from "./services.ts";
 import { currentVersion } from "./versions.ts";
 
 /**
- * Records the nodes' function runtimes, and restarts the functions once all nodes have the same new runtime. Ignores
- * lost nodes (`lastSeenAtMs` is set). Restarts a service by incrementing its `force` counter.
+ * Records the nodes' function runtimes. Restarts the functions when all nodes have the same new runtime. Ignores lost
+ * nodes (`lastSeenAtMs` is set). Restarts a service by incrementing its `force` counter.
  */
 export function syncFunctionRuntime(state: State, nowMs: number): CommandOutcome<void> {
   const liveNodes = [...state.nodeStatus.values()].filter(

@@ -53,9 +53,9 @@ export function runningDigest(state: State, image: string): string | undefined {
 }
 
 /**
- * Returns the hash of a new version's task template. The digest is part of it, so a new digest replaces the tasks. If
- * the digest was recorded only after the deployment, the hash does not include it, and later versions with the same
- * template keep that hash.
+ * Returns the hash of a new version's task template. The hash includes the digest, so a new digest causes the tasks to
+ * be replaced. If the digest was recorded only after the deployment, the hash does not include it. Later versions with
+ * the same template then keep that hash.
  */
 export function nextTemplateHash(
   current: ServiceVersion | undefined,

@@ -41,7 +41,7 @@ export function parseImageName(text: string): string {
   });
 }
 
-/** Records an image whose blobs are already stored. Its name now refers to this image. */
+/** Records an image whose blobs are already stored. The given name refers to this image from now on. */
 export function addImage({ name: rawName, stack }: ImageSelector, content: ImageContent): Command<StoredImage> {
   return (state, { hash, nowMs }) => {
     const name = parseImageName(rawName);
@@ -122,8 +122,8 @@ export function imageUsers(state: State): ReadonlyMap<string, ReadonlySet<string
 }
 
 /**
- * Returns the image references that nodes should keep. After a restore, services may use images that exist only on
- * nodes.
+ * Returns the image references that nodes should keep. After the coordinator was restored from a backup, services may
+ * use images that exist only on nodes.
  */
 export function keptReferences(state: State): ReadonlySet<string> {
   return new Set([...[...state.image.values()].map(({ reference }) => reference), ...imageUsers(state).keys()]);
@@ -151,8 +151,8 @@ export function withStoredImage(state: State, action: string, spec: ServiceSpec)
 }
 
 /**
- * Finds an image with this name that a service of the stack runs but that has no image record. That happens if the
- * image was pushed after the backup from which the coordinator was restored.
+ * Finds an image that has the name given in the spec, is used by a service of the same stack, and has no image record.
+ * The record is missing if the coordinator was restored from a backup that is older than the image's push.
  */
 function imageOnlyOnNodes(state: State, { stack, template }: ServiceSpec): string | undefined {
   const name = normalizeImageName(template.container.image);

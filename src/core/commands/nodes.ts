@@ -21,7 +21,9 @@ const NODE_NAME = /^[a-zA-Z0-9][a-zA-Z0-9.-]{0,62}$/;
 /** The label keys that the engine and placement constraints accept. */
 const LABEL_KEY = /^[a-zA-Z0-9][a-zA-Z0-9_./-]{0,127}$/;
 const MAX_LABEL_VALUE_CHARS = 1_024;
-/** The IDs and kinds of generic resources. A kind is a name such as `gpu` or `NVIDIA-GPU`. */
+/**
+ * These two patterns match the IDs and the kinds of generic resources. A kind is a name such as `gpu` or `NVIDIA-GPU`.
+ */
 const GENERIC_ID = /^[a-zA-Z0-9_./:=@+-]{1,128}$/;
 const GENERIC_KIND = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/;
 
@@ -124,8 +126,8 @@ export function confirmUnknownHostDead(name: string): Command<void> {
 }
 
 /**
- * Removes a node. Its tasks are replaced elsewhere, unless they need data that is left on its host. The result lists
- * the volumes with such data.
+ * Removes a node. Its tasks are replaced elsewhere, unless they need data that remains on the node's host. The result
+ * lists the volumes with such data.
  */
 export function removeNode(
   id: NodeId,

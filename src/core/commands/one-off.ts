@@ -32,8 +32,8 @@ export type OneOffOptions = Pick<ContainerSpec, "command" | "entrypoint" | "user
 export type OneOffTemplate = { readonly stack: StackSpec; readonly secrets: readonly IncomingSecret[] };
 
 /**
- * Copies a deployed service. Throws `conflict` if the service is a function, and `not_supported` if all agents are too
- * old.
+ * Creates a one-off service as a copy of a deployed service. Throws `conflict` if that service is a serverless
+ * function, and `not_supported` if all agents are too old.
  */
 export function createOneOff(ref: string, options: OneOffOptions): Command<Service> {
   return (state, context) => {
@@ -170,7 +170,7 @@ function avoidOldAgents(state: State, name: string): readonly Constraint[] {
   return oldNodes.map(({ id }) => ({ attribute: "node.id", operator: "!=", value: id }));
 }
 
-/** Removes those of these one-off services that still exist. The scheduler then removes their containers. */
+/** Removes the given one-off services, if they still exist. The scheduler then removes their containers. */
 export function removeOneOffs(state: State, ids: readonly string[]): CommandOutcome<void> {
   const changeSet = new ChangeSet();
   for (const service of ids.flatMap((id) => state.service.get(id) ?? [])) {

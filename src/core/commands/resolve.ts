@@ -8,8 +8,8 @@ import type { Service, Task } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 
 /**
- * The minimum length of an ID prefix. A shorter text is treated as a mistyped name. Four characters match a wrong
- * record with a chance of one in 1.7 million.
+ * The minimum length of an ID prefix. A shorter text is treated as a mistyped name. With four characters, the chance of
+ * matching a wrong record is one in 1.7 million.
  */
 const MIN_PREFIX_LENGTH = 4;
 /** The maximum number of matches that are listed for an ambiguous prefix. */

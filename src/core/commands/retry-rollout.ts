@@ -8,9 +8,9 @@ import type { DeployStepView } from "../../contract/stacks.ts";
 import type { ChangeSet } from "./change-set.ts";
 
 /**
- * Resumes a failed rollout to the service's current version. Returns the updated service and the failure message, or
- * undefined if there is nothing to retry. `service.rolloutRequest` counts the user's requests,
- * `rollout.handledRequests` those already handled, and `force` the forced restarts.
+ * Resumes a failed rollout whose target is the service's current version. Returns the updated service and the failure
+ * message, or undefined if there is nothing to retry. `service.rolloutRequest` counts the user's requests.
+ * `rollout.handledRequests` counts the requests that were already handled. `force` counts the forced restarts.
  */
 export function retryFailedRollout(
   state: State,

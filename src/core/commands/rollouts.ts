@@ -81,8 +81,9 @@ export function abortRollout(input: ServiceRef): Command<Service> {
 }
 
 /**
- * Promotes a canary or blue-green update whose new tasks run beside the old ones (phase "trial"). Once the traffic has
- * moved to the new tasks (phase "switched"), removes the old tasks instead. Throws `conflict` in any other phase.
+ * Promotes a canary or blue-green update. In phase `trial`, the new tasks run beside the old ones and wait for this
+ * promotion. In phase `switched`, the traffic has already moved to the new tasks, and a promotion removes the old
+ * tasks. Throws `conflict` in any other phase.
  */
 export function promoteRollout(input: ServiceRef): Command<Service> {
   return (state, { nowMs }) => {

@@ -68,8 +68,8 @@ export function scaleService(input: ServiceRef & { readonly replicas: number }):
 }
 
 /**
- * Applies a patch to the specification. If nothing differs and `force` is not set, it only retries a failed update, if
- * there is one.
+ * Applies a patch to the specification. If the patch changes nothing and `force` is not set, the command only retries a
+ * failed update, if there is one.
  */
 export function updateService(input: ServiceRef & { readonly patch: ServicePatch }): Command<Service> {
   return (state, context) => {
@@ -111,8 +111,8 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
 }
 
 /**
- * Replaces every task with a new one of the same version, following the update policy. Incrementing the service's
- * `force` counter triggers this. A stopped service starts. Throws `conflict` for a job.
+ * Replaces every task with a new one of the same version, following the update policy. It does so by incrementing the
+ * service's `force` counter. A stopped service is started. Throws `conflict` for a job.
  */
 export function restartService(input: ServiceRef): Command<Service> {
   return (state, context) => {

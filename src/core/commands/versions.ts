@@ -29,7 +29,10 @@ export function specOf(state: State, service: Service): ServiceSpec {
   return { ...currentVersion(state, service).spec, mode: service.mode };
 }
 
-/** Returns the version that a rollback returns to: the previous one, or the last stable one if that had failed. */
+/**
+ * Returns the target of a rollback, which is normally the previous version. If the previous version failed, the target
+ * is the last stable version before it, if there is one.
+ */
 export function rollbackTarget(state: State, { id, previousVersion = 0 }: Service): ServiceVersion | undefined {
   const previous = state.serviceVersion.get(versionKey(id, previousVersion));
   if (previous === undefined || !wasReplacedAfterFailure(previous)) return previous;

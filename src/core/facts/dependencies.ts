@@ -19,8 +19,8 @@ export type UnmetDependency = { readonly blocker: Service; readonly reason: stri
 const SETTLED_STATES: ReadonlySet<Rollout["state"]> = new Set(["watching", "completed", "rolled_back", "superseded"]);
 
 /**
- * Returns the dependency that blocks the current version, or undefined if the version may start or has started. `tasks`
- * are all tasks of the service.
+ * Returns the dependency that keeps the service's current version from starting. Returns undefined if the version may
+ * start or has started. `tasks` are all tasks of the service.
  */
 export function unmetDependency(
   world: World,

@@ -26,7 +26,10 @@ export function ownedStagingNames(
   ];
 }
 
-/** Like `ownedStagingNames`, but without replicas whose last sync was complete: those have no staging volume. */
+/**
+ * Like `ownedStagingNames`, but leaves out the names for volume replicas whose last sync was complete. Those replicas
+ * have no staging volume.
+ */
 export function filledStagingNames(state: State, nodeId: NodeId): readonly string[] {
   const unusedNames = [...state.volumeReplica.values()]
     .filter(

@@ -1,8 +1,8 @@
 // Derives facts about one task: its name, and whether it is healthy, has failed, has terminated or still uses
 // resources. The planner, the API and sessions share these functions, so they agree. A task with
-// `x-davit.on_lease_lost: stop` must never run twice, so it has a task lease: a time limit for running without contact
-// to the coordinator. Its replacement is delayed until that lease has expired, allowing for clock drift (Gray and
-// Cheriton, 1989). Pure.
+// `x-davit.on_lease_lost: stop` must never run in two places at the same time. It therefore has a task lease: a time
+// limit for running without contact with the coordinator. Its replacement is delayed until that lease has expired,
+// allowing for clock drift (Gray and Cheriton, 1989). Pure.
 
 import { deepEqual } from "../model/canonical.ts";
 import { DEFAULT_TASK_LEASE_MS } from "../model/lease.ts";
@@ -17,7 +17,10 @@ export function templateOf(state: State, task: Task): TaskTemplate | undefined {
   return state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec.template;
 }
 
-/** Whether the task must never run twice. Its node stops such a task when the task lease expires. */
+/**
+ * Whether the task must never run in two places at the same time. Its node stops such a task when the task lease
+ * expires.
+ */
 export function hasTaskLease({ state }: World, task: Task): boolean {
   return templateOf(state, task)?.onLeaseLost === "stop";
 }
@@ -241,7 +244,7 @@ const CLOCK_RATE_ERROR = 1 / 500;
 /** Safety margin for an engine or watchdog that stops a task late. */
 const KILL_MARGIN_MS = 2_000;
 
-/** Returns the lease duration for tasks that must never run twice, or undefined for other tasks. */
+/** Returns the duration of the task lease, or undefined if the template has no task lease. */
 export function taskLeaseMs({ onLeaseLost, leaseMs }: TaskTemplate): number | undefined {
   return onLeaseLost === "stop" ? (leaseMs ?? DEFAULT_TASK_LEASE_MS) : undefined;
 }

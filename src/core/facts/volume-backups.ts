@@ -31,8 +31,8 @@ export function isRepositoryDamage(message: string): boolean {
 }
 
 /**
- * Returns the period in which backups have failed since the last successful one. davit 0.2.0 stored only the time of
- * the last failure, so for its records the period starts at the last successful backup.
+ * Returns the period in which backups have failed since the last successful one. Records from davit 0.2.0 have only the
+ * time of the last failure. For these records, the period starts at the last successful backup.
  */
 export function failedSpanOf(
   { failedSpan, lastFailures, lastBackup }: VolumeBackup,

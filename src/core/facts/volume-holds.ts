@@ -59,7 +59,7 @@ export function volumeHold(state: State, volume: Volume): VolumeHold | undefined
   };
 }
 
-/** Throws `conflict` if the volume is on hold. */
+/** Throws an error with the code `conflict` if the volume is on hold. */
 export function checkNotOnHold(state: State, volume: Volume, prefix: string): void {
   const hold = volumeHold(state, volume);
   if (hold !== undefined) throw new DavitError("conflict", `${prefix}: ${hold.reason}`, { hint: hold.hint });

@@ -54,8 +54,8 @@ export type RenewalWindowLookup = (
 ) => { readonly fromMs: number; readonly untilMs: number } | undefined;
 
 /**
- * `jitterOf` returns a fixed number from 0 to 1 for each name, so that certificates issued on the same day are not all
- * renewed in the same minute.
+ * Plans which certificates to obtain or delete now. `jitterOf` returns a fixed number from 0 to 1 for each name, so
+ * that certificates issued on the same day are not all renewed in the same minute.
  */
 export function planCertificates(
   state: State,

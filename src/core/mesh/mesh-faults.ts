@@ -32,7 +32,10 @@ export function findMeshFaults({ state, presence }: Pick<World, "state" | "prese
   return faults;
 }
 
-/** A node that cannot set up its network is left out, because that explains its broken links. */
+/**
+ * Returns the pairs of nodes in which the first cannot reach the second. A node that cannot set up its network is left
+ * out, because that failure already explains its broken links.
+ */
 function brokenLinks(statuses: readonly NodeStatus[]): readonly (readonly [from: NodeId, to: NodeId])[] {
   const configured = statuses.filter(({ meshCheck }) => meshCheck?.hasSetupFailed !== true);
   const ids = new Set(configured.map(({ id }) => id));

@@ -8,7 +8,9 @@ export type ConditionState = {
   readonly result: "unchecked" | "good" | "bad";
   /** The reason of the last observed fault. */
   readonly reason: string;
-  /** Whether the last observation found the fault, and since when that has been so (boot clock). */
+  /**
+   * Whether the last observation found the fault. `sinceMs` is the time at which this value last changed (boot clock).
+   */
   readonly isFaulty: boolean;
   readonly sinceMs: number;
 };

@@ -19,8 +19,8 @@ export type Lineage = {
 };
 
 /**
- * Tasks use `primary` data. A `replica` is a copy that no task has used. `stale` data is an outdated copy, which stays
- * until a user deletes it.
+ * `primary` is the data that tasks use. A `replica` is a copy that no task has used. `stale` data is an outdated copy,
+ * which stays until a user deletes it.
  */
 export type DataRole = "primary" | "replica" | "stale";
 

@@ -27,7 +27,7 @@ export const RUNTIME_ROLE = "run-function";
 /** Environment variables that configure the runtime. */
 export const RUNTIME_VARIABLES = {
   timeoutMs: "DAVIT_FUNCTION_TIMEOUT_MS",
-  /** Set for the HTTP server if a job calls the `scheduled` handler. */
+  /** Set for the task that serves HTTP requests, if the function also has a job that calls its `scheduled` handler. */
   hasSchedule: "DAVIT_FUNCTION_HAS_SCHEDULE",
   /** Set for a job's task: the runtime calls `scheduled` with this time, then exits. */
   dueAtMs: "DAVIT_FUNCTION_DUE_AT_MS",

@@ -1,6 +1,6 @@
-// Defines the records of data that is left on hosts: the data and davit files of a removed node, and the data of a
-// removed volume that nodes could not delete yet. With these records, davit can find that data again and report it.
-// Data only.
+// Defines the records of data that is left on hosts. A removed node may leave its data and davit's files. A removed
+// volume may leave data that the nodes could not delete yet. With these records, davit can find that data again and
+// report it. This file has only types and a constant.
 
 import type { NodeId } from "./ids.ts";
 

@@ -44,7 +44,10 @@ export type StoredImage = ImageContent & {
   /** False once the name has been reassigned or removed. */
   readonly isCurrent: boolean;
   readonly pushedAtMs: number;
-  /** Since when no stored service version has used the image. Absent while it is in use. */
+  /**
+   * The time at which the image became unused, meaning that no stored service version uses it. Absent while it is in
+   * use.
+   */
   readonly unusedSinceMs?: number;
 };
 

@@ -101,7 +101,7 @@ export function optionsProblems(options: IngressOptions): readonly string[] {
 
 /**
  * The options allowed for TCP routes, which are routed by SNI. All other options apply to HTTP requests, and the proxy
- * does not parse those on a TCP route.
+ * does not parse requests on a TCP route.
  */
 const TCP_OPTIONS: ReadonlySet<string> = new Set([
   "protocol",

@@ -67,8 +67,8 @@ export type JobState = {
   readonly scheduleKey: string;
   readonly nextTickAtMs?: number;
   /**
-   * Has an entry for each job in this job's `after` list. The value is the number of the listed job's last successful
-   * run that triggered this job.
+   * Has an entry for each job in this job's `after` list. A successful run of a listed job triggers this job. The value
+   * is the number of the last run that did so.
    */
   readonly triggeringRuns: Readonly<Record<string, number>>;
 };

@@ -58,7 +58,7 @@ export type NodeCondition = {
 /** A node's active conditions, by name. */
 export type NodeConditions = { readonly [Name in ConditionName]?: NodeCondition };
 
-/** The reason of the condition `disk` ends with this text if the disk is read-only and not full. */
+/** The reason of the `disk` condition ends with this text if the disk is read-only rather than full. */
 export const READ_ONLY_SUFFIX = "is read-only";
 
 const READ_ONLY_DISK = {

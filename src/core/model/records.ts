@@ -288,7 +288,10 @@ export type TaskStatus = {
   readonly unresizedTo?: number;
   /** True if the agent makes no further attempt, because the restart policy is exhausted or forbids restarts. */
   readonly exhausted: boolean;
-  /** The last lines of output, and the last health check response (`probeAnswer`). Set only after failures. */
+  /**
+   * `lastOutput` holds the last lines of output, and `probeAnswer` holds the last health check response. Both are set
+   * only after failures.
+   */
   readonly lastOutput?: string;
   readonly probeAnswer?: string;
   /**
@@ -419,8 +422,8 @@ export type Volume = VolumeSpec & {
    */
   readonly replica?: { readonly templateName: string; readonly slot: number };
   /**
-   * The stack whose Compose file configured the volume's backups (`backup`) and its replica on another node (`copy`).
-   * Set only if that stack does not own the volume.
+   * The stack whose Compose file set the volume's `backup` and `copy` options (`copy` keeps a second copy on another
+   * node). Set only if that stack does not own the volume.
    */
   readonly settingsStack?: string;
   /**

@@ -54,7 +54,7 @@ export type UpdateStatus = {
 };
 
 /**
- * Users' requests for a rollout. While `paused` is true, no new task updates start. The counters increase with each
- * request to promote or to resume after a failure.
+ * Users' requests for a rollout. While `paused` is true, no new task updates start. `promotions` counts the requests to
+ * promote. `resumes` counts the requests to resume after a failure.
  */
 export type RolloutRequest = { readonly paused: boolean; readonly promotions: number; readonly resumes: number };

@@ -102,7 +102,8 @@ export type ServiceRoutes = {
   /** Named ports, for SRV records such as `_http._tcp.web`. */
   readonly namedPorts: readonly { readonly name: string; readonly port: number; readonly protocol: PortProtocol }[];
   /**
-   * The TCP ports on which a connection scales the idle service up again. Absent if it is never scaled down when idle.
+   * A connection to one of these TCP ports wakes the idle service, which is then scaled up again. Absent if the service
+   * is never scaled down when idle.
    */
   readonly waking?: readonly number[];
   /** Restricts which services may call which ports. If absent, every member of its networks may call every port. */

@@ -14,9 +14,8 @@ export {
 
 export const MAX_PRIORITY = 1_000;
 /**
- * The default time that a task must run before it counts as ready. With this default, the time applies only if no port
- * is known; otherwise the task is ready as soon as it listens. The value is part of the template hash, so it must not
- * change.
+ * The default time that a task must run before it counts as ready. A task with this default and a known port does not
+ * wait for that time: it is ready as soon as it listens. The value is part of the template hash, so it must not change.
  */
 export const DEFAULT_SETTLE_MS = 1_000;
 /** The default time that open connections may continue when a task stops. */

@@ -86,8 +86,8 @@ export type VolumeBackup = {
   /** The repository that a user named in a command. A repository in the Compose file takes precedence. */
   readonly repository?: string;
   /**
-   * The settings with which the existing backups were made: the repository and the secret with its password. Once this
-   * is set, the repository must exist, and davit does not create it again.
+   * The settings with which the existing backups were made: the repository, and the secret that holds its password.
+   * After this field is set, davit expects the repository to exist and does not create it again.
    */
   readonly usedSettings?: Pick<BackupSpec, "repository" | "secretEnv" | "sshKey"> & { readonly password: string };
   readonly run?: BackupRun;

@@ -38,7 +38,10 @@ export type VolumePin = {
   readonly isMissing?: true;
   /** Set while davit cannot tell which copy is the newest. */
   readonly conflict?: DataConflict;
-  /** Set if the volume should have a replica on a second node, but no node is suitable: the reason. */
+  /**
+   * Explains why no node is suitable for the volume's replica. Set only if the volume should have a replica on a second
+   * node.
+   */
   readonly noReplicaReason?: string;
 };
 

@@ -28,8 +28,8 @@ export type VolumeReplica = {
   /** When the last sync ended. */
   readonly syncEndedAtMs?: WallMs;
   /**
-   * Set if the replica was synced by a version that also copies empty volumes. davit 0.2.0 omitted them, so a replica
-   * without this flag is synced immediately.
+   * Set if the replica was synced by a davit version that also copies empty volumes. It does not mean that any volume
+   * is empty. Version 0.2.0 omitted empty volumes, so a replica without this flag is synced immediately.
    */
   readonly hasEmptyVolumes?: true;
   /**

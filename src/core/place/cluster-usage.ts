@@ -1,5 +1,5 @@
 // Tracks the allocations on each node: resources, host ports, addresses, volumes and task counts by service. Each plan
-// computes its own instance from the state and updates it with every placement, so that no node is overcommitted.
+// builds its own `ClusterUsage` from the state and updates it with every placement, so that no node is overcommitted.
 
 import { failedAttempts, hasTerminated, hasReleasedResources } from "../facts/tasks.ts";
 import type { NodeId, ServiceId, TaskId } from "../model/ids.ts";
@@ -206,8 +206,8 @@ export class ClusterUsage {
   }
 
   /**
-   * Whether the task's container has exited for good. A completed task stays in its slot, and its desired state remains
-   * "running".
+   * Whether the task's container has exited and will not be restarted. The desired state does not show this: a
+   * completed task stays in its slot, and its desired state remains `running`.
    */
   #hasTerminated({ id }: Task): boolean {
     return hasTerminated(this.#state.taskStatus.get(id));

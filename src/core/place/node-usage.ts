@@ -10,8 +10,8 @@ import { parseCidr, renderAddress } from "../model/subnets.ts";
 import type { State, World } from "../model/world.ts";
 
 /**
- * `holders` counts the tasks and quarantine records that reserve an address. `sinceMs` is when its newest task was
- * created.
+ * `holders` counts the tasks and quarantine records that reserve an address. `sinceMs` is the creation time of the
+ * newest task that has had this address.
  */
 type AddressUsage = { readonly holders: number; readonly sinceMs: number };
 
@@ -157,8 +157,9 @@ export function nextAddress(world: World, usage: NodeUsage): string | undefined 
 }
 
 /**
- * Returns the oldest quarantined address as a last resort, if only lost nodes may still route to it. Otherwise a node
- * that is down for days would block placements on other nodes. A lost node gets new routes as soon as it returns.
+ * Returns the oldest quarantined address as a last resort, but only if all nodes that may still route to it are lost.
+ * Without this exception, a node that is down for days would block placements on other nodes. A lost node gets new
+ * routes as soon as it returns.
  */
 function oldestQuarantinedAddress(world: World, { quarantinedAddresses, addresses }: NodeUsage): string | undefined {
   const unused = [...quarantinedAddresses].filter(([address]) => (addresses.get(address)?.holders ?? 0) < 2);

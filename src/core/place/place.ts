@@ -26,7 +26,10 @@ export type Allocation = {
 };
 export type Placement =
   | { readonly placed: Allocation }
-  /** The reason why no node is eligible. `isSoon` means that nodes that may be eligible are about to connect. */
+  /**
+   * The reason why the task is not placed. `isSoon` means that the task only waits for possibly eligible nodes that are
+   * about to connect.
+   */
   | { readonly reason: string; readonly isSoon?: true };
 
 /** Returns the node for a task, or the reason why there is none. */
@@ -105,8 +108,8 @@ export function planPreemption(
 }
 
 /**
- * Returns a better node for a running task and the deciding score, or undefined if there is none. The caller must
- * exclude the task from the cluster usage. Equal scores never move a task.
+ * Returns a better node for a running task, or undefined if there is none. `reason` describes the score that decided.
+ * The caller must exclude the task from the cluster usage. A task is never moved to a node with equal scores.
  */
 export function findBetterNode(
   world: World,
@@ -175,7 +178,7 @@ type FixedNode = { readonly usages: readonly NodeUsage[]; readonly name: string 
 
 export type NodeExplanation = {
   readonly node: Node;
-  /** Whether the node is eligible. If not, `reason` explains why. */
+  /** Whether the node can take the task, that is, whether it is eligible. If not, `reason` explains why. */
   readonly takes: boolean;
   readonly reason: string;
   readonly missingLabel?: NodeLabel;

@@ -66,7 +66,8 @@ export function scoresOf(context: SchedulingContext): readonly Score[] {
 }
 
 /**
- * Ranks nodes that report a health problem, such as a full disk, after the others. Returns no score if no node has one.
+ * Ranks a node lower if it reports a health problem, such as a full disk. Returns no score if no node reports a
+ * problem.
  */
 function conditionScores(cluster: ClusterUsage): readonly Score[] {
   const scoreOf = ({ status }: NodeUsage): number => (status?.conditions === undefined ? 0 : 1);

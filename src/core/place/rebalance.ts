@@ -1,7 +1,7 @@
 // Finds tasks that would be placed on another node now, for example because a node joined or came back. It ignores
-// temporary differences such as metrics and recent node losses. It simulates moves one at a time until none improves
-// the placement. It also finds services whose tasks all run on one node and would fail together, although another node
-// is eligible. Pure.
+// temporary differences such as metrics and recent node losses. It simulates moves one at a time until no move improves
+// the placement. It also finds services whose tasks all run on one node and would fail together, and checks whether
+// another node has room for them. Pure.
 
 import { declaredName } from "../facts/per-replica-volumes.ts";
 import { isHealthy } from "../facts/tasks.ts";

@@ -30,7 +30,9 @@ export function bestNodeFor(
   return { reason: reasons.length === 0 ? "there is no other node" : reasons.join("; ") };
 }
 
-/** Returns all nodes, ranked for a service that mounts the volumes and ignoring where their data is. */
+/**
+ * Returns all nodes, ranked for a service that mounts the volumes. The ranking ignores where the volumes' data is now.
+ */
 function nodesByRank(world: World, nowMs: number, volumeIds: readonly VolumeId[]): readonly Node[] {
   const state = copyState(world.state);
   for (const id of volumeIds) state.volumePin.delete(id);

@@ -51,8 +51,8 @@ export type UpToDateUntil = {
 };
 
 /**
- * How long tasks wait for an unresponsive engine before they are replaced. This is enough for Docker to restart.
- * Together with the time to detect a hang, the total stays below 20 s.
+ * How long tasks wait for an unresponsive engine before they are replaced. This is enough for Docker to restart. This
+ * wait plus the time to detect that the engine hangs is less than 20 s.
  */
 export const ENGINE_RESTART_MS = 10_000;
 
@@ -169,9 +169,10 @@ export class ClusterView {
   }
 
   /**
-   * Whether a container of the task may still be running. A task with a lease, which must never run twice, counts as
-   * stopped in only two cases: its node reports the stop, or the stop is committed and the node has been unresponsive
-   * for long enough that the lease has expired.
+   * Whether a container of the task may still be running. A task with a lease must never run in two places at the same
+   * time, so the rule for it is stricter. It counts as stopped when its node reports the stop, was removed or was
+   * confirmed dead. It also counts as stopped when the stop is committed and the node has been unresponsive until the
+   * lease has expired.
    */
   mayStillRun(task: Task): boolean {
     const world = this.#world;

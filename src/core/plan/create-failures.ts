@@ -14,8 +14,8 @@ const MAX_MOVES = 2;
 const UNKNOWN_IMAGE_PATTERN = /^image \S+( was not found|: its registry refused)/;
 
 /**
- * Returns why the task should be stopped, so that its slot is filled on another node, or undefined if it stays.
- * `failedPredecessors` is the number of tasks that failed in the slot right before it.
+ * Returns the reason for stopping the task and replacing it on another node. Returns undefined if the task stays.
+ * `failedPredecessors` is the number of tasks that failed in the same slot directly before this one.
  */
 export function reasonToRetryElsewhere(
   view: ClusterView,

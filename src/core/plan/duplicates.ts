@@ -9,7 +9,10 @@ import { type EvaluatedTask, isWorking, type ServiceSnapshot } from "./service-s
 /** A replacement that has been healthy for this long is kept when the original task comes back. */
 const REPLACEMENT_STABLE_MS = 60_000;
 
-/** Stops a task on a lost node once its replacement, of the same or a newer version, has been healthy for a minute. */
+/**
+ * Stops a task on a lost node after its replacement has been healthy for a minute. The replacement must have the same
+ * or a newer version.
+ */
 export function stopLostDuplicates(
   builder: PlanBuilder,
   lostTasks: readonly EvaluatedTask[],
@@ -110,9 +113,9 @@ function replacementPairs(tasks: readonly EvaluatedTask[]): readonly Replacement
 }
 
 /**
- * Stops a task that must move, as soon as its replacement works or is prepared (created but not started). A draining
- * node without a deadline is emptied even if no other node can run the task; the replacement then waits and reports
- * why.
+ * Stops a task that must move, as soon as its replacement works or is prepared (created but not started). If the node
+ * is being drained without a deadline, the task is stopped even if no other node can run it. The replacement then waits
+ * and reports why.
  */
 function resolveForcedMove(
   builder: PlanBuilder,

@@ -231,8 +231,8 @@ export class PlanBuilder {
   }
 
   /**
-   * For a task that must never run twice, returns another task of its slot that may still be running. For a global
-   * service the node itself prevents duplicates.
+   * Returns another task of the same slot that may still be running. This applies only to tasks that must never run in
+   * two places at the same time. For a global service, the node itself prevents duplicates.
    */
   #findConflictingTask(task: Task, { spec: { template } }: ServiceVersion): Task | undefined {
     if (task.slot === 0 || template.onLeaseLost !== "stop") return undefined;

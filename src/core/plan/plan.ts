@@ -251,7 +251,8 @@ function surplusReason(view: ClusterView, service: Service, { record }: Evaluate
 }
 
 /**
- * Whether a rollout waits for this slot. For a global service, it skips nodes that are lost or whose engine is down.
+ * Whether a rollout waits for this slot. The rollout of a global service skips nodes that are lost or whose engine is
+ * down.
  */
 function countsForRollout(view: ClusterView, slot: Slot): boolean {
   return slot.onlyNode === undefined || (!view.isLost(slot.onlyNode) && view.hasEngine(slot.onlyNode));

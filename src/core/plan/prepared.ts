@@ -19,8 +19,8 @@ export function isPrepared({ record, status }: EvaluatedTask): boolean {
 }
 
 /**
- * Whether the new task can be prepared while the old task runs. This is impossible for a task with a task lease
- * (`onLeaseLost` is "stop"), which must never run twice and is not placed while the old task exists. It is also
+ * Whether the new task can be prepared while the old task runs. This is impossible if `onLeaseLost` is "stop". Such a
+ * task must never run in two places at the same time, so it is not placed while the old task exists. It is also
  * impossible on older agents, which start every task that they receive.
  */
 export function mayBePrepared(

@@ -31,8 +31,8 @@ export function pruneHistory(
 }
 
 /**
- * Removes an ended task with a "removeTask" step. If the task has a container, its agent removes that first;
- * `isImmediate` skips the agent.
+ * Removes an ended task with a `removeTask` step. Normally the task's agent removes the container first. `isImmediate`
+ * deletes the record without waiting for the agent.
  */
 export function pruneTask(builder: PlanBuilder, { record, isOnDeadNode }: EvaluatedTask): void {
   builder.steps.push({

@@ -91,8 +91,9 @@ function stopIfStrandedAndDraining(builder: PlanBuilder, task: EvaluatedTask): b
 }
 
 /**
- * Stops a task that must never run twice, once its node has been lost for so long that the task's lease has expired and
- * the container has certainly stopped. Only then is a replacement created. Returns true if it stopped the task.
+ * Stops a task whose lease has expired. This applies only to tasks that must never run in two places at the same time.
+ * The node must have been lost for so long that the container has certainly stopped. Only then is a replacement
+ * created. Returns true if the task was stopped.
  */
 function stopIfLeaseExpired(builder: PlanBuilder, { version }: ServiceSnapshot, task: EvaluatedTask): boolean {
   const { view } = builder;

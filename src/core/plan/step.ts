@@ -62,7 +62,10 @@ export type Step =
       readonly atMs: number;
       readonly reason: string;
       readonly isLastServing?: true;
-      /** Only for a task that must never run twice: the first generation of assignments without it. */
+      /**
+       * The first generation of assignments that orders the task to stop. Set only for a task that must never run in
+       * two places at the same time.
+       */
       readonly stopGeneration?: number;
     }
   /**

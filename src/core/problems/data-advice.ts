@@ -8,8 +8,8 @@ import { formatSpan } from "../facts/rollouts.ts";
 export type AgeOf = (time: string) => number;
 
 /**
- * Returns a phrase that begins with "run". `node` is the node that the suggested `restore` and `forget` commands name.
- * If it is absent, the choice of node is left to the user.
+ * Returns the advice as a phrase that begins with the word "run". `node` is the value of `--node` in the suggested
+ * `restore` and `forget` commands. If it is absent, the user chooses the node.
  */
 export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeOf, node?: string): string {
   const { name, copy, backup, oldOn = [], lastUsed = [] } = volume;

@@ -23,15 +23,16 @@ const PROBLEM_BY_CONDITION = {
 } as const;
 
 /**
- * A node that is down gets only that problem, because its other reported data may be stale. `rejectedTask` comes from
- * `findRuntimeFailures`.
+ * Returns the problems of a node. If the node is down, nothing else is reported, because its other data may be stale.
+ * `rejectedTask` comes from `findRuntimeFailures`.
  */
 export function nodeProblems(
   node: NodeView,
   { coordinatorVersion, isFailoverSuspended, coordinatorPauseOf }: CoordinatorFacts,
   rejectedTask?: TaskView,
 ): readonly ClusterProblem[] {
-  // The pause lasts until enough nodes accept this coordinator. A node that was confirmed dead has no vote in that.
+  // The coordinator pauses (makes no changes) until enough nodes accept it. Nodes that were confirmed dead are not
+  // counted.
   const pause = node.presence === "confirmed dead" ? undefined : coordinatorPauseOf(node.id);
   const down = refusalProblem(node, pause) ?? pausedProblem(node, pause) ?? downProblem(node, isFailoverSuspended);
   return (

@@ -91,8 +91,7 @@ function asSentence(hint: string): string {
 }
 
 /**
- * Summarises a degraded service. `asleep` means that it is scaled down (usually to zero) because it is idle, and to
- * "wake" is to scale up again.
+ * Summarises a degraded service. `asleep` means that the service is scaled down (usually to zero) because it is idle.
  */
 function summaryOf({ healthy, desired, asleep, problem }: ServiceView): string {
   if (asleep === true && desired === 0) return "is scaled to zero and cannot start";

@@ -25,8 +25,8 @@ export const FIRST_PROTOCOL_WITH_FUNCTIONS = 4;
 export const FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS = 5;
 
 /**
- * The first protocol version that supports tasks that are prepared but not started yet. An older agent would start them
- * next to the tasks that they replace.
+ * The first protocol version that supports prepared tasks, which must not start yet. An older agent would start them
+ * while the tasks that they replace are still running.
  */
 export const FIRST_PROTOCOL_WITH_PREPARATION = 3;
 

@@ -47,7 +47,7 @@ export type SnapshotResult = {
   readonly bytes: number;
   /** The number of bytes that were not yet in the repository. */
   readonly addedBytes: number;
-  /** Set if the snapshot lacks files. Names them. */
+  /** Names the files that are missing from the snapshot, if there are any. */
   readonly readFailure?: string;
   /** Parts of the settings that had no effect. */
   readonly warnings: readonly string[];
@@ -58,7 +58,10 @@ export type SnapshotResult = {
 export type RestoreRequest = {
   readonly volume: string;
   readonly snapshot: Snapshot;
-  /** If true, a restore deletes the volume's files first if the snapshot fits only without them. */
+  /**
+   * If true, a restore may delete the volume's files first. It does so only if there is not enough space for the
+   * snapshot otherwise.
+   */
   readonly mayDeletePrevious?: boolean;
 };
 

@@ -11,7 +11,7 @@ export const EXEC_FRAME = { stdin: 0, stdout: 1, stderr: 2, resize: 3, exit: 4, 
 /** A client that sends this header receives `ack` frames, which let it limit the amount of unacknowledged input. */
 export const ACK_HEADER = "davit-input-acks";
 const HEADER_BYTES = 5;
-/** The maximum payload size. Output arrives in chunks of at most 64 KiB, so a larger frame is invalid. */
+/** A frame with a larger payload is invalid. The limit is generous: output arrives in chunks of at most 64 KiB. */
 const MAX_PAYLOAD_BYTES = 1024 * 1024;
 
 export type ExecFrame = { readonly type: number; readonly payload: Uint8Array };

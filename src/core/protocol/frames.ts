@@ -155,16 +155,17 @@ export type LeaseRenewal = {
 /** An update of the node's assignments. */
 export type AssignmentsFrame = { readonly type: "assignments"; readonly delta: AssignmentsDelta };
 /**
- * One part of a routes update, at most ROUTES_PART_BYTES unless a single section is larger. With `more`, further parts
- * follow, one for each `moreRoutes` request, and the agent applies them together. The next update is sent once this one
- * was received.
+ * One part of a routes update. It has at most ROUTES_PART_BYTES, unless a single section is larger. If `more` is set,
+ * further parts follow, one for each `moreRoutes` request. The agent applies all parts together. The next update is
+ * sent only after the agent has received this one.
  */
 export type RoutesFrame = { readonly type: "routes"; readonly delta: RoutesDelta; readonly more?: true };
 export type MoreRoutesRequest = { readonly type: "moreRoutes" };
 /**
- * Reports the agent's progress. `received` means that the version is stored on the node's disk. `applied` means that
- * the agent has reconciled the engine with it once, or a task's status gives the reason why not. For routes, `applied`
- * means that mesh, firewall rules, DNS and ingress are active. It is absent until that has happened once.
+ * Reports the agent's progress. `received` is the version of the assignments that is stored on the node's disk.
+ * `applied` is the version with which the agent has reconciled the engine at least once. If that was not possible for a
+ * task, the task's status gives the reason. `routes.applied` is the version of the routes for which mesh, firewall
+ * rules, DNS and ingress are active. It is absent until they first become active.
  */
 export type AppliedFrame = {
   readonly type: "applied";

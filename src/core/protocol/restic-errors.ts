@@ -51,8 +51,8 @@ export function parseFileError(line: string): FileError | undefined {
 }
 
 /**
- * Returns true if the file was deleted or replaced during the backup. `stat` is the file's birth time and ctime in
- * seconds, or the error message of the stat command. Used only with agents of davit 0.2.0.
+ * Returns true if the file was deleted or replaced during the backup. `stat` holds the output of the `stat` command:
+ * the file's birth time and ctime in seconds, or an error message. Used only with agents of davit 0.2.0.
  */
 export function hasVanished(stat: string, backupStartS: number): boolean {
   const [, birthTime, changeTime] = /^([\d.]+) ([\d.]+)$/.exec(stat) ?? [];

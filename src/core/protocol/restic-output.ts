@@ -77,7 +77,9 @@ function messageOf(line: string): string {
   }
 }
 
-/** True if a version such as "0.14.0" is at least 0.`minor`. False if the text is no version. */
+/**
+ * Returns true if a version such as "0.14.0" is `0.<minor>` or later. Returns false if the text contains no version.
+ */
 export function isResticAtLeast(version: string, minor: number): boolean {
   const [, foundMajor = "0", foundMinor = "0"] = /(\d+)\.(\d+)/.exec(version) ?? [];
   return Number(foundMajor) > 0 || Number(foundMinor) >= minor;

@@ -182,8 +182,8 @@ function corruptArchiveError(action: string): DavitError {
 }
 
 /**
- * The number of bytes to withhold at the end. GNU tar ends an archive with two zero blocks, and pads its last record to
- * 20 blocks.
+ * The number of bytes to withhold at the end. GNU `tar` ends an archive with two zero blocks, and then pads it to a
+ * multiple of 20 blocks.
  */
 const TRAILER_BYTES = 22 * BLOCK_BYTES + 1;
 

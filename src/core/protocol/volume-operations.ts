@@ -36,7 +36,7 @@ export type PeerRoute =
       readonly kind: "direct";
       readonly host: string;
       readonly port: number;
-      /** "type base64". */
+      /** The SSH host key, in the form `<key type> <Base64 key>`. */
       readonly hostKey: string;
       readonly privateKey: string;
     };

@@ -7,12 +7,15 @@ import type { DataHistory, Lineage } from "../model/data-history.ts";
 /** A Docker volume on a node. */
 export type StoredVolume = {
   readonly name: string;
-  /** Absent if no agent has recorded one, or if davit 0.2.0 has replaced the data since. */
+  /** Absent if no agent has recorded a history, or if davit 0.2.0 replaced the data afterwards. */
   readonly history?: DataHistory;
   readonly labels: Readonly<Record<string, string>>;
   /** When the volume's top folder last changed. Absent if the agent is too old to report it. */
   readonly modifiedAtMs?: number;
-  /** Set if a driver or a mount option keeps the data elsewhere. Such a volume has no history. */
+  /**
+   * Set if the data is mounted from somewhere else, through a volume driver or a mount option. Such a volume has no
+   * history. This field does not say whether a container uses the volume.
+   */
   readonly isMounted?: true;
 };
 

@@ -22,7 +22,8 @@ type CopyTarget = CopyNames & PassOptions & { readonly isReplica: boolean };
 /** The data that the target node already has. */
 export type CopyState = {
   /**
-   * IDs of the folder with this data, and of the folder whose files it was hard-linked from. Empty if there is no data.
+   * The ID of the folder that holds this data, and the ID of the folder from which its files were hard-linked. Empty if
+   * there is no data.
    */
   readonly folderIds: readonly string[];
   /** A hash of the files' names, types, modes, owners, sizes and times. */
@@ -36,7 +37,7 @@ export type Changes = {
   /** The space of all files that are to be sent. */
   readonly space: Space;
   readonly largestFileBytes: number;
-  /** The total size of the holes in these files. */
+  /** The total size of the holes (the unallocated parts of sparse files) in the files to be sent. */
   readonly holeBytes: number;
   /** The `CopyState.digest` of a complete copy. */
   readonly digest: string;
@@ -51,8 +52,8 @@ export type SendStep =
   | ({ readonly kind: "update" } & Pick<Changes, "holeBytes" | "space">);
 
 /**
- * The containers that use the volumes (their "users") and that `pauseUsers` has paused. `timer` is a systemd timer that
- * resumes them if `resumeUsers` is never called.
+ * The containers that `pauseUsers` has paused. "Users" are the containers that use the volumes. `timer` is a systemd
+ * timer that resumes them if `resumeUsers` is never called.
  */
 export type Pause = { readonly containerIds: readonly string[]; readonly timer: string };
 

@@ -209,9 +209,10 @@ function mountedVolumes({ container }: TaskAssignment): readonly string[] {
 }
 
 /**
- * Creates one run for all running tasks of a job. In the job state, `deploymentKey` identifies the last deployment that
- * started a run; it is set to the current one, so that no further run starts. `triggeringRuns` holds the handled
- * successes of the jobs in the `after` list.
+ * Creates one run for all running tasks of a job. Also creates the job's state if it is missing. In that state,
+ * `deploymentKey` identifies the last deployment that started a run. It is set to the current deployment, so that no
+ * further run starts. `triggeringRuns` records the successful runs of other jobs (those in the `after` list) that this
+ * job has already reacted to.
  */
 function adoptRun(
   draft: AdoptionDraft,
@@ -251,7 +252,10 @@ function adoptRun(
   return run;
 }
 
-/** Returns the service with the newest version that its tasks run and enough replicas for all of them. */
+/**
+ * Returns an updated service record. It has the newest version that the tasks run, and enough replicas for all of the
+ * tasks.
+ */
 function withNewestVersion(
   draft: AdoptionDraft,
   existing: Service,

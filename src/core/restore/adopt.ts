@@ -1,6 +1,6 @@
-// Reconciles the state from a backup with the tasks that the nodes run, which may be newer. Running tasks keep running:
-// those missing from the backup are adopted, which means that records are created for them and their service. Tasks
-// that their nodes no longer have are deleted, so the planner refills their slots. Pure.
+// Reconciles the state from a backup with the tasks on the nodes, which may be newer. Running tasks keep running. A
+// task that is missing from the backup is adopted: records are created for it and its service. If a node no longer has
+// a task, the task's record is deleted, so that the planner refills its slot. Pure.
 
 import { previewExpiries } from "../commands/stacks/previews.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";

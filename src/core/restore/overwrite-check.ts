@@ -13,8 +13,8 @@ export type ClusterData = { readonly state: State; readonly chain: EpochChain; r
 const FORCE_HINT = "to replace the existing data, use --force: davit keeps the old files beside the new ones";
 
 /**
- * Returns the error that refuses the restore, or undefined if nothing would be lost: the existing data is an empty
- * cluster, or the same cluster and not newer than the backup.
+ * Returns the error that refuses the restore, or undefined if nothing would be lost. Nothing is lost if the existing
+ * cluster is empty, or if it is the backup's cluster and its data is not newer than the backup.
  */
 export function overwriteError(dataDir: string, existing: ClusterData, backup: ClusterData): DavitError | undefined {
   if (isEmptyCluster(existing.state)) return undefined;

@@ -15,8 +15,8 @@ export function ingressSectionKey(serviceId: string): string {
 }
 
 /**
- * Returns the key of a certificate's section. The section contains a private key, so the section's key starts with
- * "secret/" and nodes do not save the section with the other routes.
+ * Returns the lookup key of a certificate's section. It starts with "secret/", because the section contains a private
+ * key. Nodes do not save such sections with the other routes.
  */
 export function certificateSectionKey(name: string): string {
   return `secret/certificate/${name}`;

@@ -25,8 +25,8 @@ export function serviceSectionKey(serviceId: string): string {
 
 /**
  * Returns a service's section, or undefined if the service does not exist or does not use the nodes' bridge networks.
- * `tasks` are all tasks of the service. In the result, `waking` lists the ports on which a connection scales an idle
- * service up from zero, and an endpoint's `standing` is its load-balancing state.
+ * `tasks` are all tasks of the service. In the result, `waking` lists the ports that wake an idle service: a connection
+ * to one of them scales it up from zero. An endpoint's `standing` is its load-balancing state.
  */
 export function buildServiceSection(
   state: State,

@@ -27,8 +27,8 @@ export function reportedLineages(copies: readonly DataCopy[]): readonly Lineage[
 }
 
 /**
- * Checks a pin that is known to be up to date. If it has no lineage (list of generations), it is new or davit 0.2.0
- * wrote it. The pinned data is then current whatever the histories say, because 0.2.0 does not update them.
+ * Checks a pin that is known to be up to date. A pin without a lineage (list of generations) is new, or was written by
+ * davit 0.2.0. The pinned data then counts as current regardless of the histories, because 0.2.0 does not update them.
  */
 export function confirmPin(
   { nodeIds: [nodeId], staleNodeIds = [], lineage }: VolumePin,

@@ -21,7 +21,7 @@ export function copiesOf(inventories: Inventories, name: string): readonly DataC
     .sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
 }
 
-/** Whether the node has listed its volumes, and this one is not among them. */
+/** Whether the node has listed its volumes, and the volume `name` is not among them. */
 export function isAbsent(inventories: Inventories, nodeId: NodeId, name: string): boolean {
   return inventories.get(nodeId)?.has(name) === false;
 }

@@ -71,8 +71,8 @@ export function lostReplicaVolumes(
 }
 
 /**
- * Marks a volume replica as not yet synced if its node no longer has it. That happens with `docker volume prune --all`,
- * because no container mounts a replica.
+ * Marks a volume replica as not yet synced if the replica is gone from its node. `docker volume prune --all` deletes
+ * replicas, because no container mounts them.
  */
 function reviewReplica({ state, inventories, changeSet }: Review, replica: VolumeReplica): void {
   const { id, volumeIds, nodeId, snapshotAtMs, stagedAtMs } = replica;

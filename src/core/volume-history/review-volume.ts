@@ -57,8 +57,8 @@ export function reviewVolume(review: Review, volume: Volume, isAfterRestore: boo
 }
 
 /**
- * Whether a new volume was placed on a node that still has a replica or stale data under the same name, left by `volume
- * rm --keep-data`.
+ * Whether a new volume was placed on a node that still has a replica or stale data under the same name. Such data is
+ * left behind by `volume rm --keep-data`.
  */
 function isPlacedOnLeftover(
   { nodeIds, lineage, createdOnNodeIds, hasReplacedData, conflict }: VolumePin,
@@ -143,8 +143,8 @@ function applyChoice(
 }
 
 /**
- * Updates the replica record to name the node that has a replica of the current data. Deletes the record if it is no
- * longer valid.
+ * Finds the node that has a replica of the current data, and writes it to the replica's record. Deletes the record if
+ * it is no longer valid.
  */
 function relocateReplica(
   { state, inventories, changeSet }: Review,

@@ -10,7 +10,10 @@ import { usageStore, useQuery } from "./live.ts";
 import { pluralize, percent, LoadingOrFailure } from "./components.tsx";
 import { useStore } from "./store.ts";
 
-/** Defines one graph. Its y-axis reaches at least `minAxisMax`, so that noise looks flat. */
+/**
+ * Defines one graph. Its y-axis reaches at least `minAxisMax`, so that noise looks flat. With `isBinary`, the steps of
+ * the y-axis are powers of two.
+ */
 type Graph = {
   readonly title: string;
   readonly lines: readonly (readonly [MetricName, label: string])[];

@@ -32,8 +32,8 @@ const DATE_TIME_FORMAT = new Intl.DateTimeFormat(undefined, {
 const CERTIFICATE_TONES = { valid: "good", waiting: "busy", failing: "bad" } as const;
 
 /**
- * Lists the volumes. A volume with `replicas` is only a template for per-replica volumes, so it is omitted. `copy` is a
- * volume's second copy on another node.
+ * Lists the volumes. A volume that has the field `replicas` is omitted, because it is only a template for per-replica
+ * volumes. The field `copy` is unrelated: it describes a volume's second copy on another node.
  */
 export function Volumes({ cluster }: PageProps): VNode {
   return (

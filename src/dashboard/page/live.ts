@@ -91,8 +91,8 @@ function pause(delayMs: number): Promise<void> {
 export type QueryState<Value> = { readonly value?: Value; readonly failure?: Failure };
 
 /**
- * Fetches a route, and fetches it again when `refreshKey` changes or after a reconnect. Requests run one at a time, and
- * each response is shown. So the page still updates when refreshes come faster than responses.
+ * Calls an API route, and calls it again when `refreshKey` changes or after a reconnect. Requests run one at a time,
+ * and each response is shown. So the page still updates if `refreshKey` changes faster than responses arrive.
  */
 export function useQuery<R extends RequestRoute>(
   route: R,

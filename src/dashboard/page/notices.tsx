@@ -36,8 +36,8 @@ const REMEDIES: Readonly<Record<FailureCause, readonly Remedy[]>> = {
 };
 
 /**
- * The page that shows a problem's subject: the subject's kind in the plural, such as "nodes". Controllers have no page,
- * so their problems appear only on the overview.
+ * The name of the page that shows a problem's subject. It is the plural of the subject's kind, such as "nodes".
+ * Controllers have no page, so their problems appear only on the overview.
  */
 type Page = `${Exclude<ClusterProblem["subject"]["kind"], "controller">}s`;
 

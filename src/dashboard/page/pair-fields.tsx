@@ -67,8 +67,8 @@ function submitOnEnter(event: KeyboardEvent): void {
 }
 
 /**
- * Returns the changes in a form with `PairFields`; null removes a name. Throws if nothing changed or a name appears
- * twice.
+ * Returns the changed pairs of a form that contains `PairFields`. A removed name has the value `null`. Throws if
+ * nothing changed or a name appears twice.
  */
 export function changedPairs(readField: (name: string) => string): Record<string, string | null> {
   const [originalValues, rows] = JSON.parse(readField("pairs") || "[{},[]]") as [Values, readonly Pair[]];

@@ -184,7 +184,7 @@ const START_SCRIPT = withVariables(startAgentScript, { AGENT_BINARY, UNIT });
 /**
  * Enables and starts the agent's systemd unit. Restarts the agent if its binary or files changed. Resolves when the
  * agent reports that it is ready. `isInsideAgent` means that the shell runs inside the agent, so a restart would kill
- * it. In that case the script runs detached, and the function resolves before the restart.
+ * the shell. In that case the script runs detached, and the function resolves before the restart.
  */
 export async function ensureRunning(
   shell: HostCommands,

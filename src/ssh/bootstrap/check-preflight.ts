@@ -15,8 +15,9 @@ const MIB = 1024 * 1024;
 /** Space for the agent's state and logs. Images are not included: Docker reports a full disk itself. */
 const MIN_STATE_BYTES = 512 * MIB;
 /**
- * Space in /usr. docker.io with containerd and runc needs about 300 MiB. The agent binary needs 110 MiB, and twice that
- * during an upgrade.
+ * The free space that is needed in `/usr`. The first constant is for the agent binary, which needs 110 MiB, and twice
+ * that during an upgrade. The second is added if Docker must be installed: `docker.io` with `containerd` and `runc`
+ * needs about 300 MiB.
  */
 const MIN_PROGRAM_BYTES = 300 * MIB;
 const ENGINE_PROGRAM_BYTES = 350 * MIB;

@@ -208,9 +208,9 @@ function preflightStep(
 }
 
 /**
- * Confirms that the host is a clone of a node, and throws otherwise. The host has that node's identity, so it is a
- * clone only if the connection to the original node still works. A node that has just rebooted also looks like a clone
- * until its old connection times out, but it must not get a new identity.
+ * Confirms that the host is a clone of a node, and throws otherwise. The host has that node's identity, so it is either
+ * a clone or the node itself. It is a clone only if the connection to the original node still works. A node that has
+ * just rebooted looks like a clone until its old connection times out, but it must not get a new identity.
  */
 async function confirmClone({ connected, request }: JoinInput, facts: HostFacts): Promise<void> {
   const node = parseNodeFile(facts.installed.node);

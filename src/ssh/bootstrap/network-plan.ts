@@ -67,9 +67,9 @@ export type FirewallPlan = {
 };
 
 /**
- * Plans rules for the host's own firewall, so that they appear in its listings and survive its reloads. They allow the
- * mesh port from anywhere, all traffic on the mesh interfaces (davit's own rules filter it), and DNS from the bridge.
- * Returns undefined if no firewall is active.
+ * Plans rules for the host's own firewall. They are added with that firewall's commands, so they appear in its listings
+ * and survive its reloads. The rules allow the mesh port from anywhere, all traffic on the mesh interfaces (davit
+ * filters that traffic itself), and DNS from the bridge. Returns undefined if no firewall is active.
  */
 export function planFirewall(facts: HostFacts, mesh: MeshSettings): FirewallPlan | undefined {
   const port = mesh.encryption === "wireguard" ? mesh.port : TUNNEL_PORT;

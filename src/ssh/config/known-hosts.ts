@@ -1,6 +1,6 @@
-// Parses OpenSSH known_hosts lines and verifies host keys against them. Supports plain, wildcard, [host]:port, hashed
-// and @revoked entries, as described in sshd(8), "SSH_KNOWN_HOSTS FILE FORMAT". Does not import ssh2, because the CLI
-// uses it too.
+// Parses OpenSSH known_hosts lines and verifies host keys against them. Supports plain, wildcard, `[host]:port`, hashed
+// and `@revoked` entries, as described in sshd(8), "SSH_KNOWN_HOSTS FILE FORMAT". The CLI also uses this module, so the
+// module does not import `ssh2`.
 
 import { createHmac } from "node:crypto";
 import type { SshAddress } from "../../core/model/records.ts";

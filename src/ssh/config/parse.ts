@@ -53,7 +53,10 @@ export type IncludeReader = (pattern: string, from: string) => readonly (readonl
 
 const MAX_INCLUDE_DEPTH = 16;
 
-/** The connection to resolve settings for: the host as the user typed it, and the users that Match can test. */
+/**
+ * The connection whose settings are resolved. `host` is the name as the user typed it. `Match` lines can test `user`
+ * and `localUser`.
+ */
 export type ConfigSubject = { readonly host: string; readonly user?: string; readonly localUser: string };
 
 /**

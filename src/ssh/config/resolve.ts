@@ -142,8 +142,8 @@ class HostResolver {
   }
 
   /**
-   * Resolves the jump hosts. "a,b" connects through a, then b. Each jump host is resolved with its own Host entries. If
-   * the first jump host has a ProxyJump itself, those hosts come first.
+   * Resolves the jump hosts. `ProxyJump a,b` connects through `a`, then through `b`. Each jump host is resolved with
+   * its own `Host` entries. If the first jump host has jump hosts of its own, they come first.
    */
   resolveJumpHosts({ settings, paths }: ResolvedHost, depth: number): readonly ResolvedHost[] {
     if (settings.proxyJump === undefined || isNone(settings.proxyJump)) return [];

@@ -9,7 +9,10 @@ import {
 import { forwardOutput, socketControls, upgrade, waitForClose } from "./exec.ts";
 import { CALL_TIMEOUT_MS, type EngineHttp } from "./http-client.ts";
 
-/** Docker records the exit shortly after it closes the connection. */
+/**
+ * How often to ask Docker whether the container has exited. Docker closes the connection first and records the exit
+ * shortly afterwards.
+ */
 const EXIT_POLL_INTERVAL_MS = 50;
 
 type Engine = Pick<ContainerEngine, "startContainer" | "stopContainer" | "inspectContainer">;

@@ -1,6 +1,7 @@
-// Detects a containerd that hangs or stays stopped. Docker then still answers pings, but cannot start or stop
-// containers and does not notice when they exit. The check passes if the path of containerd's socket is unknown, or if
-// the connection fails for any other reason. A false report of an outage would move the node's tasks to other nodes.
+// Detects whether containerd hangs or stays stopped. Docker then still answers pings, but cannot start or stop
+// containers and does not notice when they exit. When in doubt, the check passes, because a false report of an outage
+// would move the node's tasks to other nodes. It passes if the path of containerd's socket is unknown, or if a
+// connection error does not show that containerd is stopped.
 
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
@@ -23,8 +24,9 @@ export class ContainerdCheck {
   readonly #dockerSocketPath: string;
   readonly #timeoutMs: number;
   /**
-   * Unanswered connections by socket path, which later checks reuse. New connections would fill the listen queue of a
-   * hung containerd, and the resulting connection error would count as a passed check.
+   * Probes that containerd has not answered yet, by socket path. Later checks wait for the same probe instead of
+   * connecting again. New connections would fill the listen queue of a hung containerd, and the resulting connection
+   * error would count as a passed check.
    */
   readonly #unanswered = new Map<string, Promise<ProbeResult>>();
   /**

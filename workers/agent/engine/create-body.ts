@@ -93,8 +93,9 @@ function hostConfig(request: ContainerRequest, configs: ConfigPaths): Readonly<R
 }
 
 /**
- * Returns the body of POST /containers/{id}/update. If no swap limit is given, the container's swap is limited to the
- * same amount as its memory. Docker uses the same default when it creates a container.
+ * Returns the body of `POST /containers/{id}/update`. Docker's `MemorySwap` limits memory and swap together. If
+ * `memorySwapBytes` is not given, `MemorySwap` is twice the memory limit. Docker uses the same default when it creates
+ * a container.
  */
 export function renderUpdateBody(
   { limits, reservations }: ResourceSpec,

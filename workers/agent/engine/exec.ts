@@ -101,8 +101,8 @@ function createExecBody(request: ExecRequest): Record<string, unknown> {
 }
 
 /**
- * Sends SIGHUP to the command, as the kernel does when a terminal closes. Docker would otherwise leave an unreachable
- * shell running.
+ * Sends SIGHUP to the command, as the kernel does when a terminal closes. Otherwise Docker would keep the shell
+ * running, although nobody can reach it.
  */
 async function hangUp(http: EngineHttp, execId: string): Promise<void> {
   const state = (await http.json(`/exec/${execId}/json`, { description: "close a terminal" })) as {

@@ -1,6 +1,6 @@
-// Extends DockerEngine to run serverless functions. Their nearly empty image is created locally instead of pulled. The
-// agent's binary, which contains the JavaScript runtime, and the host's C libraries are mounted into each container.
-// That uses no disk space, and all functions share the same memory pages.
+// Extends DockerEngine to run serverless functions. Their image is nearly empty, and is created locally instead of
+// pulled. Each container mounts the host's C libraries and the agent's binary, which contains the JavaScript runtime.
+// These mounts use no disk space, and all functions share the same memory pages.
 
 import {
   BUNDLE_FOLDER,

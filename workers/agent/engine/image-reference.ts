@@ -5,8 +5,8 @@ import { registryKey } from "../../../src/core/model/registry-key.ts";
 import type { RegistryLogin } from "../../../src/ports/container-engine.ts";
 
 /**
- * Returns the registry name under which the image's login is stored. A reference without a registry host gives
- * "docker.io", as in the Docker CLI.
+ * Returns the name of the image's registry. Registry logins are stored under this name. If the reference has no
+ * registry host, the name is `docker.io`, as in the Docker CLI.
  */
 export function registryOf(reference: string): string {
   const [first = "", ...rest] = reference.split("/");

@@ -4,8 +4,8 @@
 import type { EngineErrorKind } from "../../../src/ports/container-engine.ts";
 
 /**
- * Patterns that classify pull errors. The first match wins. Private registries also deny access to images that do not
- * exist, so such an image counts as `registry_denied`.
+ * Patterns that classify pull errors. The first match wins. A private registry denies access even if the image does not
+ * exist, so a missing image there counts as `registry_denied`.
  */
 const ERROR_PATTERNS: readonly { readonly kind: EngineErrorKind; readonly text: RegExp }[] = [
   {

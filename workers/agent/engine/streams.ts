@@ -9,8 +9,8 @@ const HEADER_BYTES = 8;
 const ENGINE_ERROR_STREAM = 3;
 const ENGINE_ERROR_PREFIX = new TextEncoder().encode("davit: the container engine says: ");
 /**
- * Maximum payload length. Docker splits payloads at 16 KiB, so a far larger length means that the data is not in this
- * format.
+ * The largest accepted payload length. It is far above the 16 KiB at which Docker splits payloads, so a larger length
+ * means that the data is not in the frame format.
  */
 const MAX_PAYLOAD_BYTES = 64 * 1024 * 1024;
 

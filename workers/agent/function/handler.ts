@@ -74,7 +74,8 @@ export class BackgroundTasks {
           .finally(() => this.#pending.delete(pending));
         this.#pending.add(pending);
       },
-      // Cloudflare would pass the request to the origin server after an exception. A function here has no origin.
+      // This method of the Cloudflare Workers API passes the request to the origin server after an exception. A davit
+      // function has no origin server, so the method does nothing.
       passThroughOnException: () => undefined,
     };
   }

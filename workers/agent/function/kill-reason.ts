@@ -18,7 +18,7 @@ export type HealthSample = {
   readonly limitBytes: number;
 };
 
-/** `status` and `body` are sent to waiting clients, and `line` is logged. */
+/** `status` and `body` form the HTTP response for waiting clients. `line` is written to the log. */
 export type KillReason = { readonly status: string; readonly body: string; readonly line: string };
 
 /** Returns the reason to kill the function, or undefined if it may keep running. */

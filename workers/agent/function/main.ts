@@ -75,7 +75,7 @@ async function serve(folder: string, report: Report, stopped: Promise<void>): Pr
   if (!checkHandlers(handlers, hasSchedule, report)) return 1;
   if (handlers.scheduled !== undefined && !hasSchedule)
     report("the 'scheduled' handler is not called: there is no schedule");
-  // arrays are not options: a Hono app has its own `routes` array
+  // Skip array values. An app of the Hono framework has its own `routes` array, which is not a server option.
   const ignoredOptions = Object.entries(handlers).filter(
     ([key, value]) => SERVER_OPTIONS.includes(key) && !Array.isArray(value),
   );
@@ -94,7 +94,7 @@ async function serve(folder: string, report: Report, stopped: Promise<void>): Pr
     port,
     development: false,
     reusePort: false,
-    // let clients close idle connections: a server that closes them may lose a request in transit
+    // Only clients close idle connections. If the server closed one, it could lose a request that is in transit.
     idleTimeout: 0,
     websocket: handlers.websocket ?? { message: () => undefined },
     fetch: (request) => vitals.trackRequest(server.requestIP(request), () => handle(request, env)),
@@ -117,8 +117,8 @@ function checkHandlers(handlers: Handlers, hasSchedule: boolean, report: Report)
 }
 
 /**
- * Builds the second argument of `fetch`. Code for Cloudflare Workers expects environment variables there, and code for
- * Bun expects the server, so it provides both.
+ * Builds the second argument of the `fetch` handler. Code for Cloudflare Workers expects environment variables there,
+ * and code for Bun expects the server. The object therefore has both the variables and server methods.
  */
 function createFetchEnv(server: Bun.Server<unknown>): object {
   const methods: Pick<typeof server, "upgrade" | "requestIP" | "publish"> = {

@@ -1,6 +1,6 @@
-// Checks the node's disk, memory, ingress and mesh at intervals. A fault that it finds is called a condition. The
-// results become part of the facts that the node reports to the coordinator. `baseFailure` is the reason why the mesh
-// setup failed. The condition `engine` is not checked here: it comes from tasks/engine-outage.ts.
+// Checks the node's disk, memory, ingress and mesh at intervals. A detected fault is called a condition. The results
+// become part of the facts that the node reports to the coordinator. The `engine` condition is checked elsewhere, in
+// tasks/engine-outage.ts.
 
 import { type ConditionState, observeCondition } from "../../../src/core/model/condition-state.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";

@@ -14,8 +14,8 @@ const CHECK_INTERVAL_MS = 10_000;
 const MIN_FREE = { bytes: 32 * 1024 ** 2, inodes: 500 } as const;
 const ENGINE_UNITS = ["containerd.service", "docker.socket", "docker.service"] as const;
 /**
- * The systemd results of a unit that crashed or could not start. A unit that a user has stopped has "success" or
- * "timeout".
+ * Matches the `Result` property of a systemd unit that crashed or could not start. If a user has stopped the unit, its
+ * `Result` is `success` or `timeout`.
  */
 const FAILED_RESULT_PATTERN = /^Result=(exit-code|resources|start-limit-hit|service-start-limit-hit)$/m;
 

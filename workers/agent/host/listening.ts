@@ -1,5 +1,5 @@
 // Reads the listening sockets from /proc/net and finds the processes that own them. A process is looked up only when
-// its name is needed. `ownPorts` are the host ports of davit's own containers.
+// its name is needed.
 
 import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, readSync } from "node:fs";
 import { parsePort, type HostPortBinding, portOwner } from "../../../src/core/facts/ports.ts";
@@ -89,8 +89,8 @@ function readTableHead(path: string): string {
 }
 
 /**
- * Returns the sorted listening ports in the planner's format ("tcp/22"). Omits loopback-only ports and those in
- * `ownPorts` ("8080/tcp").
+ * Returns the sorted listening ports in the planner's format ("tcp/22"). Omits loopback-only ports and `ownPorts`,
+ * which are the host ports of davit's own containers ("8080/tcp").
  */
 export function listeningPorts(ownPorts: ReadonlySet<string>, sockets: readonly ListeningSocket[]): readonly string[] {
   const ports = new Set(sockets.filter((listener) => !isLoopback(listener.address)).map((listener) => listener.port));

@@ -9,8 +9,8 @@ import { type HostCommand, mustRun } from "../network/run-command.ts";
 const PRIORITY_FILE = "10-davit-priority.conf";
 
 /**
- * For comparison, a container has the weight 100. Volume backups and copies do not get these weights, because they run
- * outside the agent's systemd unit (see volumes/low-priority.ts).
+ * The CPU and disk weights for davit's units. For comparison, a container has the weight 100. Volume backups and copies
+ * do not get these weights, because they run outside the agent's systemd unit (see volumes/low-priority.ts).
  */
 const WEIGHTS = "CPUWeight=500\nIOWeight=500";
 

@@ -1,5 +1,5 @@
 // Decides whether the host is running out of disk space, inodes or memory. The returned messages contain no measured
-// numbers, because every changed message causes a write in the coordinator's database. Pure.
+// numbers, because every changed message causes a write in the coordinator's database. Has no side effects.
 
 import { READ_ONLY_SUFFIX } from "../../../src/core/model/node-conditions.ts";
 
@@ -12,7 +12,10 @@ export type FileSystemUsage = {
 };
 export type HostResources = { readonly fileSystems: readonly FileSystemUsage[]; readonly memoryBytes: Capacity };
 
-/** A resource is low if the free amount is below both this fraction of the total and the resource's MIN_ constant. */
+/**
+ * A resource is low if its free amount is below two thresholds: this fraction of the total, and the resource's `MIN_`
+ * constant below.
+ */
 const LOW_FRACTION = 0.05;
 const MIN_DISK_BYTES = 2 * 1024 ** 3;
 const MIN_INODES = 20_000;

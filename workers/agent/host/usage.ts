@@ -1,5 +1,5 @@
-// Reads the resource usage of the host and its containers from /proc and cgroup v1 or v2. That takes a few small files
-// per container, whereas the engine's statistics take a request of up to two seconds each. Unreadable values are
+// Reads the resource usage of the host and its containers from /proc and cgroup v1 or v2. This needs only a few small
+// file reads per container, whereas a request for Docker's statistics takes up to two seconds. Unreadable values are
 // omitted, because a container may exit at any moment.
 
 import { existsSync, readFileSync } from "node:fs";

@@ -1,4 +1,5 @@
-// Streams this node's ingress access log for one service, as JSON lines in the same format as a task's log.
+// Streams one service's entries from the access log of this node's ingress. They are sent as JSON lines, in the same
+// format as a task's log.
 
 import type { ServerResponse } from "node:http";
 import { DavitError } from "../../../src/core/model/errors.ts";

@@ -1,5 +1,5 @@
-// Connects an upgraded HTTP connection to a TCP port of a task's container, for `davit port-forward`. The data travels
-// in exec frames.
+// Connects an upgraded HTTP connection to a TCP port of a task's container, for `davit port-forward`. The data is sent
+// in the same frame format as the input and output of an `exec` session.
 
 import { once } from "node:events";
 import { createConnection } from "node:net";

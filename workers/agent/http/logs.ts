@@ -15,7 +15,7 @@ import type { ObservedContainer } from "../plan/types.ts";
 import type { BulkContext } from "./context.ts";
 import { LogLineSplitter, type LogLine } from "./log-lines.ts";
 
-/** How often a followed log checks for the task's next attempt. */
+/** How often to check for the task's next attempt when `follow` is set. */
 const NEXT_ATTEMPT_POLL_MS = 200;
 
 /**

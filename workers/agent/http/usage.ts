@@ -10,8 +10,8 @@ import type { BulkContext } from "./context.ts";
 const PROXY_TIMEOUT_MS = 2_000;
 
 /**
- * Reads all counters. In a service's traffic statistics (`figures`), `answers` counts the responses by status class, so
- * "5" means 5xx.
+ * Reads all counters. The ingress returns each service's traffic statistics in the field `figures`. There, `answers`
+ * counts the responses by status class: `answers["5"]` is the number of 5xx responses.
  */
 export async function readUsage({ core, ingress }: BulkContext): Promise<UsageReading> {
   const trafficStats = await Promise.race([ingress.trafficStats(), setTimeout(PROXY_TIMEOUT_MS, [], { ref: false })]);

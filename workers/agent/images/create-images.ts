@@ -1,6 +1,6 @@
-// Creates the components that handle cluster images on this node: images that the cluster distributes itself, without a
-// registry. The node listens for image requests from peers only once it has such an image, so no extra port is opened
-// if the feature is unused.
+// Creates the components that handle cluster images on this node. A cluster image is one that the cluster distributes
+// itself, without a registry. The node does not listen for image requests from peers until it has such an image, so no
+// extra port is opened if the feature is unused.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { MeshNode } from "../../../src/core/model/routes.ts";
@@ -11,7 +11,10 @@ import type { AgentCore } from "../agent-core.ts";
 import { NodeImages } from "./node-images.ts";
 import { PeerImages, type PeerImagesInput } from "./peer-images.ts";
 
-/** Delay before listening is retried. After a boot, the engine and the mesh start later than the agent. */
+/**
+ * The delay before another attempt to listen for peers. An attempt can fail after a boot, because Docker and the mesh
+ * start later than the agent.
+ */
 const RETRY_MS = 3_000;
 
 type CreateImagesInput = Pick<PeerImagesInput, "signer" | "verifierOf" | "folder"> & {

@@ -80,8 +80,9 @@ export class NodeImages {
   }
 
   /**
-   * Responds to the coordinator's offer of an image with the number of leading layers that the node already has. An
-   * offer without `layers` means that the coordinator cannot supply the image.
+   * Responds when the coordinator offers an image. In the response, `knownLayers` is the number of layers that the node
+   * already has, counted from the image's first layer. An offer without `layers` means that the coordinator cannot
+   * supply the image.
    */
   async offer({ reference, layers }: ImageOffer): Promise<ImageOfferResponse> {
     const { engine } = this.#input;

@@ -10,15 +10,15 @@ import type { ResolveImageResponse } from "../../../src/core/protocol/image-call
 import type { RegistryLogin, RegistrySettings } from "../../../src/ports/container-engine.ts";
 import { registryOf, repositoryPathOf, splitReference } from "../engine/image-reference.ts";
 
-/** The time for a whole lookup. A deployment waits for it if the registry is down. */
+/** Timeout for a whole lookup. If the registry is down, a deployment can be delayed by this long. */
 const LOOKUP_TIMEOUT_MS = 5_000;
 const HUB_URL = "https://registry-1.docker.io";
 const CERTIFICATES_FOLDER = "/etc/docker/certs.d";
 /** The system's CA certificates on Debian and on Fedora. */
 const SYSTEM_CA_FILES = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
 /**
- * Accepting the index types makes the registry return the digest of a multi-platform image's index, which is valid on
- * every node.
+ * The media types for the `Accept` header. The first two make the registry return the digest of a multi-platform
+ * image's index. That digest is valid on every node.
  */
 const MANIFEST_TYPES = [
   "application/vnd.oci.image.index.v1+json",

@@ -1,9 +1,9 @@
-// Applies the network configuration (the routes) on this node. The driver passes the newest configuration to each
-// network controller in turn, repeats on every change, and retries failures with backoff. There are two stages. The
-// base stage sets up the network that containers need before they start. The ingress stage then configures the proxy
-// for external clients, so a slow or failing ingress delays no container and no firewall rule. However, the node
-// reports the routes as applied only after both stages, because until then the proxy may still send requests to a task
-// that was removed from load balancing.
+// Applies the network configuration (the routes) on this node. The driver passes the newest configuration, called a
+// view, to each network controller in turn. It does this again after every change, and retries failures with backoff.
+// There are two stages. The base stage sets up the network that containers need before they start. The ingress stage
+// then configures the proxy for external clients, so a slow or failing ingress does not delay containers or firewall
+// rules. However, the node reports the routes as applied only after both stages, because until then the proxy may still
+// send requests to a task that was removed from load balancing.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";

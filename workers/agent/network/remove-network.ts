@@ -4,7 +4,9 @@
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { NetworkController } from "../../../src/ports/node-network.ts";
 
-/** Runs the controllers' removal in reverse order. Returns the exit code, and prints failures to standard error. */
+/**
+ * Calls `remove` on each controller, in reverse order. Prints failures to standard error, and returns the exit code.
+ */
 export async function removeNetwork(controllers: readonly NetworkController[]): Promise<number> {
   let exitCode = 0;
   for (const controller of controllers.toReversed()) {

@@ -15,7 +15,7 @@ import type { Verifier } from "../../../src/ports/signer.ts";
 /** Maximum number of streams per peer: one in use, one that replaces it, and two that are half closed. */
 const MAX_STREAMS_PER_PEER = 4;
 const AUTH_TIMEOUT_MS = 5_000;
-/** The limit on reports per stream and second. A davit agent sends at most 22. */
+/** The maximum number of reports that one stream may carry per second. A davit agent sends at most 22. */
 const MAX_REPORTS_PER_WINDOW = 60;
 const RATE_WINDOW_MS = 1_000;
 

@@ -127,8 +127,8 @@ export class Peers {
   }
 
   /**
-   * Call this when the routes have changed. It resets the baseline for detecting changes, without calling `onChange`,
-   * because the caller reads the new states anyway.
+   * Call this when the routes have changed. It records which tasks now have a different state than in the routes, so
+   * that later changes can be detected. It does not call `onChange`, because the caller reads the new states anyway.
    */
   routesChanged(): void {
     this.#overriddenTasks = this.#context

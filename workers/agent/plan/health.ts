@@ -6,8 +6,9 @@ import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { AgentCheck, ListenProbe, PlanInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
 /**
- * How long to wait if the container listens on only some of its ports, or if the ports are only declared. Some programs
- * use fewer ports than are published, and many images declare ports for several programs.
+ * The time limit for waiting until a container listens on its ports. It applies if the container listens on only some
+ * of them, or if the ports are declared but neither published nor routed. Some programs use fewer ports than are
+ * published, and many images declare ports for several programs.
  */
 export const PARTIAL_LISTEN_GRACE_MS = 10_000;
 
@@ -54,8 +55,8 @@ function agentCheckOf(assignment: TaskAssignment, container: ObservedContainer):
 }
 
 /**
- * Returns the probe that checks whether the container listens. `awaits` lists the ports to wait for: its field `called`
- * has the published or routed ports, and `declared` has ports that are only declared. Returns undefined if the
+ * Returns the probe that checks whether the container listens. `awaits` lists the ports to wait for. `awaits.called`
+ * has the published or routed ports, and `awaits.declared` has ports that are only declared. Returns undefined if the
  * container has a real health check, or if it has no known ports.
  */
 function listenProbe({ awaits }: TaskAssignment, container: ObservedContainer): ListenProbe | undefined {
@@ -68,8 +69,8 @@ function listenProbe({ awaits }: TaskAssignment, container: ObservedContainer): 
 
 type Health =
   /**
-   * `warning` describes a problem for the user; the task still receives connections. `answer` is the output of the
-   * failed probe.
+   * A healthy task may have a `warning`, which describes a problem to the user. The task still receives connections.
+   * For an unhealthy task, `answer` is the output of the failed probe.
    */
   | { readonly kind: "healthy"; readonly warning?: string }
   | { readonly kind: "unhealthy"; readonly answer: string }

@@ -7,11 +7,11 @@ import { firstRun, isEnded, nextAttempt } from "./transitions.ts";
 import { attemptOf, type PlanInput, type ObservedContainer, type TaskRun } from "./types.ts";
 
 /**
- * Returns the run record, normally by adopting the task's newest container. If the coordinator knows of a later attempt
- * (one run of the container), the record continues from the coordinator's status instead. Starting again at attempt 1
- * would look outdated, and the results would be ignored. The coordinator's status is also kept if it says that the
- * container's attempt has ended. Inspecting the container again could give a different result, and the task's resources
- * may already be reassigned.
+ * Returns the run record, normally by adopting the task's newest container. The coordinator's status is used instead in
+ * two cases. First, the coordinator may know of a later attempt (one run of the container). Starting again at attempt 1
+ * would then look outdated, and the results would be ignored. Second, the coordinator may know that the container's
+ * attempt has ended. Inspecting the container again could give a different result, and the task's resources may already
+ * be reassigned.
  */
 export function initialRun(input: PlanInput, taskId: TaskId, containers: readonly ObservedContainer[]): TaskRun {
   const newestContainer = containers.toSorted((a, b) => attemptOf(b) - attemptOf(a))[0];

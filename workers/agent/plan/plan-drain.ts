@@ -24,8 +24,8 @@ export type DrainPlan =
     };
 
 /**
- * Plans the draining before a task's container is stopped. It is skipped if `run.failureReason` is set, which means that
- * the container is being stopped because it failed.
+ * Plans how to drain a task's container before it is stopped. Draining is skipped if the container is being stopped
+ * because it failed (`run.failureReason` is set).
  */
 export function planDrain(
   input: PlanInput,

@@ -41,7 +41,7 @@ export function planPrepare(input: PlanInput, assignment: TaskAssignment, run: T
     ...[...assignment.container.mounts.flatMap(configsOf), ...secretsOf(assignment.container)].map((config) =>
       prepareConfig(input, config, run),
     ),
-    // Ports are checked only once this task may start. Until then, its predecessor still uses those ports.
+    // Ports are not checked until this task may start. Before that, the task that it replaces still uses them.
     ...(mayStartNow(input, assignment) ? [preparePorts(input, assignment)] : []),
   ];
   const rejection = results.find((result) => result.kind === "rejected");
@@ -198,7 +198,7 @@ function prepareVolume(input: PlanInput, volume: VolumeAssignment, run: TaskRun)
   }
 }
 
-/** Adds the cluster label, by which uninstalling davit finds the volume. */
+/** Adds the cluster label. When davit is uninstalled, the label is used to find the volume. */
 function withClusterLabel({ clusterId }: PlanInput, volume: VolumeAssignment): VolumeAssignment {
   return { ...volume, labels: { ...volume.labels, "davit.cluster": clusterId } };
 }

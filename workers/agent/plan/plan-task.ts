@@ -49,8 +49,8 @@ const MAX_PAUSE_MS = 15_000;
 const SETTLED: TaskPlan = { operations: [], settled: true };
 
 /**
- * Plans an assigned task, whose desired state is running, shutdown or remove. `containers` are those of all its
- * attempts.
+ * Plans an assigned task. Its desired state is `running`, `shutdown` or `remove`. `containers` holds the containers of
+ * all its attempts.
  */
 export function planTask(
   input: PlanInput,
@@ -425,7 +425,8 @@ function currentContainer(run: TaskRun, containers: readonly ObservedContainer[]
 }
 
 /**
- * Returns the stopped containers of earlier attempts, except the newest `keep`. Removing them also removes their logs.
+ * Returns the stopped containers of earlier attempts, except the newest ones. `keep` is how many to leave out. Removing
+ * a container also removes its logs.
  */
 function oldContainers(
   run: TaskRun,

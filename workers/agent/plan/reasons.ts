@@ -18,7 +18,7 @@ const SIGNALS: Readonly<Record<number, string>> = {
   28: "SIGWINCH",
 };
 
-/** The time after the grace period within which Docker kills a container and reports it. */
+/** The extra time that Docker may need, after the grace period, to kill a container and report its exit. */
 const KILL_MARGIN_MS = 10_000;
 
 /** Returns a message if the container was stopped outside davit. Callers must first rule out a stop by davit itself. */

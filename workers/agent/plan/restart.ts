@@ -1,16 +1,16 @@
 // Applies a task's restart policy: decides whether an ended attempt (one run of its container) is retried, and when.
-// The backoff doubles up to a cap, and resets after a long-running attempt. Even with a configured delay of 0, retries
-// are delayed from the second consecutive failure on, which slows a crash loop. Has no side effects.
+// The backoff doubles up to a cap, and resets after a long-running attempt. After two or more consecutive failures, a
+// retry is delayed even if the configured delay is 0. This slows a crash loop. Has no side effects.
 
 import { backoffMs } from "../../../src/core/facts/restarts.ts";
 import type { RestartPolicy } from "../../../src/core/model/service-spec.ts";
 import type { TaskRun } from "./types.ts";
 
-/** The minimum delay from the second consecutive failure on, regardless of the policy. */
+/** The minimum delay after two or more consecutive failures, regardless of the policy. */
 export const RETRY_DELAY_MIN_MS = 500;
 /** An attempt that ran at least this long resets the backoff. */
 export const STABLE_RUN_MS = 60_000;
-/** The number of retry times that are kept. No realistic policy allows more attempts within its window. */
+/** The number of retry timestamps that are kept. No realistic policy allows more attempts within its window. */
 export const MAX_RETRIES_KEPT = 100;
 
 export type EndedAttempt = {

@@ -158,7 +158,8 @@ export type PlanInput = {
   readonly connections: ReadonlyMap<TaskId, { readonly open: number; readonly atMs: number }>;
   readonly verdicts: ReadonlyMap<string, HealthVerdict>;
   /**
-   * Returns the remaining time of a task lease of this length, in milliseconds. At 0 or less, the task must not run.
+   * Returns the milliseconds left on a task's lease. `leaseMs` is the full length of that lease. If the result is 0 or
+   * less, the task must not run.
    */
   readonly leaseLeftMs: (leaseMs: number) => number;
   /** The IDs of the containers that are being stopped. */

@@ -43,7 +43,10 @@ export function listenForControl(
   return listener;
 }
 
-/** Sets root:davit and mode 0660, so that only root and the coordinator's SSH user can connect. */
+/**
+ * Sets the socket's owner to `root:davit` and its mode to 0660, so that only root and the coordinator's SSH user can
+ * connect.
+ */
 export function grantGroupAccess(path: string, groupId: number | undefined): void {
   if (groupId !== undefined) chownSync(path, 0, groupId);
   chmodSync(path, 0o660);

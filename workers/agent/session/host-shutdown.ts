@@ -1,10 +1,14 @@
-// Delays a host shutdown while the coordinator moves the node's tasks to other nodes. A "shuttingDown" frame asks it to do
-// so. The wait ends when the tasks have moved, when the coordinator is unreachable, or after a timeout.
+// Delays a host shutdown while the coordinator moves the node's tasks to other nodes. The agent requests the move with
+// a `shuttingDown` frame. The wait ends when the tasks have moved, when the coordinator is unreachable, or after a
+// timeout.
 
 import type { ShuttingDownFrame } from "../../../src/core/protocol/frames.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 
-/** The timeout for the first response. A coordinator that takes longer is too old for this feature, or hangs. */
+/**
+ * The timeout for the coordinator's first response. If none arrives in time, the coordinator is either stuck or too old
+ * for this feature.
+ */
 export const FIRST_RESPONSE_TIMEOUT_MS = 5_000;
 /**
  * The maximum delay of a shutdown. It is enough to start a replacement and then stop the task, and shorter than

@@ -42,7 +42,10 @@ export class LeaseStore {
     return this.#lease.endsBootMs;
   }
 
-  /** Returns the remaining time of a task lease of this length, in milliseconds. At 0 or less, it has expired. */
+  /**
+   * Returns the milliseconds left on a task's lease. `leaseMs` is the full length of that lease. If the result is 0 or
+   * less, the lease has expired.
+   */
   remainingTaskLeaseMs(leaseMs: number): number {
     return this.#lease.confirmedBootMs + leaseMs - this.#clock.bootMs();
   }
@@ -109,8 +112,8 @@ export const MAX_TRACKED_HEARTBEATS = 64;
 
 export type AgentLease = {
   /**
-   * `endsBootMs` is when the lease expires, in milliseconds since boot, or 0 if no lease has been granted since the
-   * boot. `grantedSeq` is the sequence number of the last acknowledged heartbeat.
+   * When the lease expires, in milliseconds since boot, or 0 if no lease has been granted since the boot. The next
+   * field, `grantedSeq`, is the sequence number of the last acknowledged heartbeat.
    */
   readonly endsBootMs: number;
   readonly grantedSeq: number;

@@ -1,7 +1,7 @@
-// Fetches configs from the coordinator over the control stream in chunks. A "configRequest" frame requests each chunk
-// after the previous chunk has arrived, so that large configs do not delay heartbeats and lease renewals. Configs are
-// fetched one at a time, because three queued chunks would make the coordinator close the stream. A fetcher belongs to
-// one session. When that session ends, all fetches fail.
+// Fetches configs from the coordinator over the control stream in chunks. The agent requests each chunk with a
+// `configRequest` frame, and only after the previous chunk has arrived. Large configs therefore do not delay heartbeats
+// and lease renewals. Configs are fetched one at a time, because three queued chunks would make the coordinator close
+// the stream. A fetcher belongs to one session. When that session ends, all fetches fail.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { MAX_CONFIG_BYTES } from "../../../src/core/model/mounts.ts";

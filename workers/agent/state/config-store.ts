@@ -1,5 +1,6 @@
-// Stores the node's configs by the SHA-256 of their contents, and creates the files that containers mount, one for each
-// owner and mode. Operations run one at a time, so that nothing is deleted while it is in use.
+// Stores the node's configs by the SHA-256 of their contents, and creates the files that containers mount. A config
+// gets a separate file for each combination of owner and mode. Operations run one at a time, so that nothing is deleted
+// while it is in use.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { decodeFolder, type FolderEntry } from "../../../src/core/model/folder-contents.ts";
@@ -73,9 +74,9 @@ export class ConfigStore {
   }
 
   /**
-   * Creates a volume and writes its initial contents. `create` returns the host path of its data. A marker file exists
-   * until the contents are complete. If the agent dies before that, the volume is filled again; no container has used
-   * it yet.
+   * Creates a volume and writes its initial contents. `create` returns the host path of the volume's data. A marker
+   * file exists until the contents are complete. If the agent dies before that, the volume is filled again. That is
+   * safe, because no container has used it yet.
    */
   async createVolume({ name, parts = [] }: VolumeAssignment, create: () => Promise<string>): Promise<void> {
     const entries = parts.length === 0 ? [] : await this.#queue.run(() => this.#readEntries(name, parts));

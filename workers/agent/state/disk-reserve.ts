@@ -5,8 +5,8 @@ import { randomBytes } from "node:crypto";
 import { mkdir, readdir, rm, writeFile } from "node:fs/promises";
 
 /**
- * The reserve consists of many small files that are deleted one at a time. If all were deleted at once, the program
- * that filled the disk would take the freed space.
+ * The reserve consists of many small files, called parts, which are deleted one at a time. If all were deleted at once,
+ * the program that filled the disk would take the freed space.
  */
 const PART_COUNT = 32;
 const PART_BYTES = 256 * 1024;

@@ -1,6 +1,6 @@
 // Stores the secrets of this node's tasks, encrypted on disk, so that containers can restart without the coordinator.
-// Containers mount decrypted files on tmpfs, one for each owner and mode. Operations run one at a time, so that nothing
-// is deleted while it is in use.
+// Containers mount decrypted files on tmpfs. A secret gets a separate file for each combination of owner and mode.
+// Operations run one at a time, so that nothing is deleted while it is in use.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { SecretMount } from "../../../src/core/model/mounts.ts";

@@ -74,8 +74,8 @@ export class EngineView {
   }
 
   /**
-   * Inspects one container. `isUnobserved` means that no event or operation triggered the inspection, so the agent has
-   * missed any new exit.
+   * Inspects one container. `isUnobserved` means that no event or operation triggered the inspection. If such an
+   * inspection is the first to find that the container has exited, the exit is marked as unobserved.
    */
   async inspect(id: string, isUnobserved = false): Promise<void> {
     const container = await this.#engine.inspectContainer(id);

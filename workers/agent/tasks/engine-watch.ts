@@ -13,8 +13,8 @@ const MAX_RETRY_MS = 1_000;
 /** The interval between full refreshes, which catch lost events. */
 const FULL_REFRESH_INTERVAL_MS = 60_000;
 /**
- * Time between pings. A hung Docker keeps its event stream open, so only a ping detects the hang. Including the ping's
- * timeout, that takes at most 6 s.
+ * Time between pings. A hung Docker keeps its event stream open, so only a ping detects the hang. Detection takes at
+ * most 6 s: this interval plus the ping's timeout.
  */
 const PING_INTERVAL_MS = 2_000;
 

@@ -1,6 +1,7 @@
-// Removes images that davit has used on this node and no longer needs: after a week, or sooner if the disk is nearly
-// full and davit can fetch them again. Images of current tasks, and images that davit has never used, are kept. Images
-// are also tracked by ID, because an image becomes untagged when its tag moves to a newer image.
+// Removes images that davit has used on this node and no longer needs. An image is removed after a week without use. It
+// is removed sooner if the disk is nearly full and davit can fetch it again. Images of current tasks, and images that
+// davit has never used, are kept. Images are tracked by both reference and ID, because an image becomes untagged when
+// its tag moves to a newer image.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { isClusterImage, splitDigest, withTag } from "../../../src/core/model/image.ts";
@@ -208,8 +209,8 @@ export class ImageCollector {
 }
 
 /**
- * Whether the image has a tag. A tagged image is not removed by ID, because that would also remove its tag. Either it
- * is collected by its reference, or it is used outside davit.
+ * Whether the image has a tag. A tagged image is not removed by ID, because that would also remove its tag. If davit
+ * has used the tag, the image is removed by that name instead. Otherwise it is used outside davit.
  */
 async function hasTag(engine: ContainerEngine, id: string): Promise<boolean> {
   return ((await engine.inspectImage(id))?.tags.length ?? 0) > 0;

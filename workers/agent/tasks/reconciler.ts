@@ -61,8 +61,8 @@ export type ReconcilerContext = {
   readonly portOwners: PortOwners;
   readonly connections: ConnectionCounter | undefined;
   /**
-   * Returns the remaining time of a task lease of this length, in milliseconds. A task with a lease may run only until
-   * the lease expires.
+   * Returns the milliseconds left on a task's lease. `leaseMs` is the full length of that lease. A task with a lease
+   * may run only until the lease expires.
    */
   readonly leaseLeftMs: (leaseMs: number) => number;
   readonly containerNetwork: ContainerNetwork;

@@ -1,6 +1,6 @@
 // Lowers the priority of a program that copies or backs up volume data, so that it slows down neither heartbeats nor
-// containers. A nice value is not enough: it only ranks processes within the agent's systemd unit, and that unit has a
-// higher priority than containers. So the program is moved to its own systemd scope. This happens after one second,
+// containers. A `nice` value is not enough: it only ranks processes within the agent's systemd unit, and that unit has
+// a higher priority than containers. So the program is moved to its own systemd scope. This happens after one second,
 // because it is not worth doing for short-lived programs.
 
 import { readdir, readFile, writeFile } from "node:fs/promises";
@@ -11,7 +11,7 @@ import type { HostCommand } from "../network/run-command.ts";
 const DELAY_MS = 1_000;
 /** systemd refuses the scope if one of the processes has just exited. */
 const MAX_ATTEMPTS = 3;
-/** A container has the weight 100. */
+/** The CPU and I/O weight of the program's scope. For comparison, a container has the weight 100. */
 const WEIGHT = "20";
 const AGENT_UNIT = "davit-agent.service";
 
@@ -26,7 +26,7 @@ export function lowerPriority({ clock, log, run }: PriorityHost, processGroup: n
     if (hasExited || pids.length === 0) return;
     // The processes have inherited the agent's protection from the OOM killer.
     for (const pid of pids) await writeFile(`/proc/${pid}/oom_score_adj`, "0").catch(() => undefined);
-    // These two help where the kernel ignores weights, as most disk schedulers do.
+    // `renice` and `ionice` help where the kernel ignores weights, as most disk schedulers do.
     await run(["renice", "--priority", "10", "--pgrp", `${processGroup}`]);
     await run(["ionice", "--class", "best-effort", "--classdata", "7", "--pgid", `${processGroup}`]);
     const { exitCode, stderr } = await run(createScopeArgv(processGroup, pids));

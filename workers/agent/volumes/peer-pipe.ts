@@ -88,7 +88,7 @@ async function overRelay<Result>(
   }
 }
 
-/** Waits for the peer, then runs a program whose standard input and output lead to it. */
+/** Waits for the peer, then runs a program whose standard input and output are connected to the peer. */
 export async function servePeer(
   context: OperationContext,
   listener: PeerListener,

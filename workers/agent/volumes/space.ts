@@ -4,7 +4,10 @@ import { statfs } from "node:fs/promises";
 import type { Space } from "../../../src/core/protocol/volume-transfer-calls.ts";
 import { programError, runProgram } from "./program.ts";
 
-/** Copies leave this share of a disk free, up to MAX_RESERVE_BYTES, so that running services can still write. */
+/**
+ * The share of a disk that is left free when data is copied to it, so that running services can still write. This
+ * reserve is capped at `MAX_RESERVE_BYTES`.
+ */
 const RESERVE_SHARE = 0.05;
 const MAX_RESERVE_BYTES = 512 * 1024 * 1024;
 const RESERVE_INODES = 100;
@@ -31,7 +34,7 @@ export async function usedSpace(path: string, signal?: AbortSignal): Promise<Spa
       signal,
       output: (bytes) => void (text += Buffer.from(bytes).toString()),
     });
-    // du also fails if a file is deleted while it runs, but then it still prints the total.
+    // The exit code is ignored: `du` fails if a file is deleted while it runs, but it still prints the total.
     if (!/^\d+\t/.test(text)) throw programError(`cannot measure ${path}`, result);
     return Number.parseInt(text, 10);
   };

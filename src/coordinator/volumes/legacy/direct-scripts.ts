@@ -13,9 +13,9 @@ const DIRECT_DIR = `${RUNTIME_DIR}/direct`;
 const KEYS_FILE = ".ssh/authorized_keys2";
 
 /**
- * The preamble of both scripts. `list_keys` deletes the folders of killed scripts and rebuilds the authorized_keys
- * file. A leftover SSH key is harmless until then: nothing reads its pipes, and it expires. `tidy` deletes the script's
- * own folder and SSH key.
+ * The preamble of both scripts. It defines two shell functions. `list_keys` deletes the folders of killed scripts and
+ * rebuilds the `authorized_keys` file. Until that happens, a leftover SSH key is harmless: nothing reads its pipes, and
+ * the key expires. `tidy` deletes the script's own folder and SSH key.
  */
 const SCRIPT_PREAMBLE = `set -euo pipefail
 shopt -s nullglob

@@ -1,6 +1,6 @@
 // Pipes two programs on different nodes together, so that each reads the other's output. Data flows directly between
-// the nodes over SSH. If that fails, it is relayed through the coordinator, which can reach every node but needs about
-// three times the CPU time.
+// the nodes over SSH. If that fails, the data is relayed through the coordinator, which can reach every node. Relaying
+// needs about three times as much CPU time.
 
 import { PassThrough } from "node:stream";
 import { reasonOf } from "../../../core/model/errors.ts";

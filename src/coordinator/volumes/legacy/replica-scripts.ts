@@ -1,7 +1,8 @@
-// Builds the commands that maintain a replica of a volume on another host. There, the replica is a Docker volume with
-// the same name. Each sync writes to a staging volume, which starts as hard links to the replica's files and replaces
-// the replica only when the sync is complete. The shell functions `place` (prints a volume's directory) and `open`
-// (also creates a missing volume) come from volume-scripts.ts.
+// Builds the commands that maintain a replica of a volume on another host. On that host, the replica is a Docker volume
+// with the same name. Each sync writes to a staging volume, which at first holds hard links to the replica's files. The
+// staging volume replaces the replica only when the sync is complete. The scripts use two shell functions from
+// volume-scripts.ts. `place` prints a volume's directory. `open` does the same, but first creates the volume if it is
+// missing.
 
 import type { VolumeId } from "../../../core/model/ids.ts";
 import {
@@ -57,8 +58,9 @@ export type ReplicaSyncPass = {
 };
 
 /**
- * Reads the output of `listReplicaArgv`, records the files that differ, and prints their number. In the working
- * directory, `there` lists the replica's files, `here` the source's files, and `gone` the deleted files.
+ * Reads the output of `listReplicaArgv`, records the files that differ, and prints how many there are. The script
+ * writes lists to the working directory. The file `there` lists the replica's files, the file `here` lists the source's
+ * files, and the file `gone` lists the deleted files.
  */
 export function compareReplicaArgv({ volume, workDir: work, nodeId, isPaused }: ReplicaSyncPass): readonly string[] {
   return volumeScript(

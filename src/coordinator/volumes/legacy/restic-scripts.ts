@@ -189,8 +189,8 @@ mv "$result.new" "$result"`,
 }
 
 /**
- * Reads paths from standard input; they come from restic's errors. Prints one line for each path: its creation time and
- * ctime, or an error.
+ * Reads paths from standard input. The paths come from restic's errors. Prints one line for each path: its creation
+ * time and `ctime`, or an error.
  */
 export function fileTimesArgv(volume: string): readonly string[] {
   return volumeScript(`path=$(place "$1"); cd "\${path%/*}"; xargs -0 stat -c '%.9W %.9Z' -- 2>&1 || true`, volume);

@@ -1,6 +1,6 @@
-// Builds the commands that copy a volume's data to its replica (a second copy on another host), using GNU tar, find and
-// the Docker CLI. New data is unpacked into a temporary "incoming" volume, and a rename puts it in place at the end.
-// Each script can be killed at any point and run again.
+// Builds the commands that copy a volume's data to its replica (a second copy on another host). They use GNU `tar`,
+// `find` and the Docker CLI. New data is unpacked into a temporary "incoming" volume, and a rename puts it in place at
+// the end. Each script can be killed at any point and run again.
 
 /**
  * The preamble of every script. `place` prints a volume's directory. `open` does the same, but first creates the volume
@@ -23,7 +23,8 @@ export function volumeScript(text: string, ...args: readonly string[]): readonly
 /** Matches the end of the harmless message that a file system does not support extended attributes. */
 const XATTR_UNSUPPORTED_PATTERN = "xattr(at)?: Operation not supported";
 /**
- * Matches the ends of the messages that tar, find and b2sum print if a file is deleted or changed while they read it.
+ * Matches the ends of the messages that `tar`, `find` and `b2sum` print if a file is deleted or changed while they read
+ * it.
  */
 const FILE_CHANGED_PATTERN = [
   "No such file or directory",

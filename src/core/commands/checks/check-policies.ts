@@ -1,4 +1,4 @@
-// Validates update and rollback policies: their numeric ranges and, for canary and blue-green updates, whether new
+// Validates the numeric ranges in update and rollback policies. For canary and blue-green updates, also checks that new
 // tasks can run next to old ones. Pure.
 
 import { isJobMode, type ServiceSpec } from "../../model/service-spec.ts";

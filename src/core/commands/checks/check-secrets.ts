@@ -17,7 +17,8 @@ const MAX_FILE_MODE = 0o7777;
 export type IncomingSecret = { readonly name: string; readonly labels?: Labels; readonly value: SecretValue };
 
 /**
- * Returns an error if a secret's name is invalid. `where` is its location in the Compose file, if it comes from one.
+ * Returns an error if a secret's name is invalid. For a secret from a Compose file, `where` is its location in that
+ * file.
  */
 export function validateSecretName(name: string, where = `secrets.${name.slice(0, 60)}`): readonly ValidationError[] {
   if (SECRET_NAME_PATTERN.test(name)) return [];

@@ -1,5 +1,5 @@
-// Enforces size limits on a service. Each task is sent to its node in a single frame, and so are the service's ingress
-// routes. Pure.
+// Enforces size limits on a service. Each task must fit into a single frame when it is sent to its node. The service's
+// ingress routes must also fit into a single frame. Pure.
 
 import type { ServiceSpec, VolumeSpec } from "../../model/service-spec.ts";
 import { describeSize, jsonBytes } from "../../protocol/sizes.ts";

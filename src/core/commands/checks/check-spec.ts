@@ -196,7 +196,9 @@ function validateFailover(
   return errors;
 }
 
-/** In network mode host, a container's ports are the host's own. In network mode none, the container is unreachable. */
+/**
+ * In network mode `host`, a container's ports are the host's own. In network mode `none`, the container is unreachable.
+ */
 function validateNetworkMode(
   where: string,
   { container, ports, networks, health }: TaskTemplate,

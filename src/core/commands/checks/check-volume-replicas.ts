@@ -35,8 +35,8 @@ export function validateVolumeReplicas({ services, volumes }: StackSpec): readon
 }
 
 /**
- * Warns about volumes that request a replica (a second copy on another node) although fewer than two nodes can run
- * their services.
+ * Warns if a volume requests a replica (a second copy on another node), but fewer than two nodes can run the services
+ * that mount it.
  */
 export function volumeReplicaWarnings(state: State, { services, volumes }: StackSpec): readonly string[] {
   return volumes.flatMap(({ name, external, copy: settings }) => {

@@ -179,8 +179,9 @@ function beginDeployment(
 }
 
 /**
- * Removes a stack's services and networks. With `volumes`, also removes its volumes and their data on every node.
- * "unshared" keeps the volumes that are external or that another stack mounts. `keptVolumes` stay in any case.
+ * Removes a stack's services and networks. With `volumes`, also removes its volumes and their data on every node. If
+ * `volumes` is `"unshared"`, external volumes and volumes that another stack mounts are kept. The volumes in
+ * `keptVolumes` are always kept.
  */
 export function removeStack(input: {
   readonly name: string;

@@ -20,9 +20,9 @@ import { type DeployContext, nameTakenError, isOwnedByAnother, addStepWithEvent,
 import { mountsVolume } from "../volumes/volume-users.ts";
 
 /**
- * Creates or updates a volume. For a volume that no stack owns, `settingsStack` records which stack manages the
- * settings for its backups and its second copy. `hasBackupOrReplica` checks for these settings. `perReplica` is
- * unrelated: it gives each replica of a service its own volume.
+ * Creates or updates a volume. A volume can have settings for backups and for a second copy (a replica), and
+ * `hasBackupOrReplica` checks for them. If no stack owns the volume, `settingsStack` records which stack manages these
+ * settings. `perReplica` is unrelated: it gives each replica of a service its own volume.
  */
 export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
   const existing = [...deploy.state.volume.values()].find((volume) => volume.name === spec.name);

@@ -11,8 +11,8 @@ import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
 
 /**
- * `state` is the state before the deployment. A volume with `originalName` causes no warning, although the stack does
- * not list it. Such a volume only keeps the old data after an import or a restore.
+ * `state` is the state before the deployment. A volume with `originalName` only keeps the old data after an import or a
+ * restore. The stack does not list such a volume, and that causes no warning.
  */
 export function deployWarnings(state: State, spec: StackSpec): readonly string[] {
   const names = new Set(spec.volumes.map((volume) => volume.name));

@@ -16,8 +16,8 @@ const MAX_LISTED = 8;
 const MAX_VALUE_CHARS = 60;
 
 /**
- * Custom descriptions of settings, matched by exact path. An empty description, or no entry, falls back to comparing
- * field by field.
+ * Custom descriptions of settings, matched by exact path. If a path has no entry or its description is empty, the
+ * values are compared field by field.
  */
 const DESCRIBERS: readonly { readonly path: string; readonly describe: (before: unknown, after: unknown) => string }[] =
   [

@@ -1,4 +1,4 @@
-// Chooses the services whose containers may run a volume's `before` and `after` commands. Pure.
+// Chooses the services whose containers may run the `before` and `after` commands of a volume's backup. Pure.
 
 import type { Volume } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";

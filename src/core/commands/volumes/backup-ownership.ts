@@ -1,6 +1,7 @@
-// Tracks which backup repositories a volume owns. It owns a repository if the backups there are earlier states of its
-// data. A new volume must not be backed up to a repository that already has backups under its name: its snapshot would
-// become the newest one, and retention would remove the backups that the user may be about to restore. Pure.
+// Tracks which backup repositories a volume owns. A volume owns a repository if the backups there are earlier states of
+// its data. A new volume must not be backed up to a repository that already has backups under its name. Otherwise its
+// snapshot would become the newest one, and retention would remove the backups that the user may be about to restore.
+// Pure.
 
 import { isBackupRefusal } from "../../facts/volume-backups.ts";
 import type { VolumeId } from "../../model/ids.ts";
@@ -94,7 +95,7 @@ export function backupChangesAfter(state: State, { id, volumeIds, from }: Volume
 
 /**
  * Returns the changes that clear the stored error of a refused backup. Call it when the volume's data has been
- * replaced. The error advises a restore, which would now overwrite the new data.
+ * replaced. The error message tells the user to restore a backup, and that would now overwrite the new data.
  */
 export function clearBackupRefusal(state: State, id: VolumeId): readonly Change[] {
   const record = state.volumeBackup.get(id);

@@ -14,8 +14,9 @@ import { PASSWORD_SECRET } from "./backup-secrets.ts";
 export type BackupSourceInput = Partial<BackupSource>;
 
 /**
- * Fills in the settings for restoring into the volume `name`. Missing settings come from the volume that was backed up
- * or, if that no longer exists, from the volume `name`. Throws `invalid_input` if there is no valid repository.
+ * Fills in the settings for a restore. `name` is the target volume. Missing settings come from the volume that was
+ * backed up. If that volume no longer exists, they come from the target volume. Throws `invalid_input` if there is no
+ * valid repository.
  */
 export function resolveBackupSource(state: State, name: string, input: BackupSourceInput): BackupSource {
   const { volume = name } = input;

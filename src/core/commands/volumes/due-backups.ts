@@ -106,8 +106,8 @@ function advanceSchedules(
 }
 
 /**
- * Returns a schedule's next run. Returns `before` itself while its time is still in the future. A changed schedule is
- * evaluated from now.
+ * Returns a schedule's next run. `before` is the stored next run. It is returned unchanged while its time is still in
+ * the future. If the schedule has changed, the next run is computed from the current time.
  */
 function nextDue(
   schedule: JobSchedule | undefined,

@@ -35,8 +35,8 @@ export function resolveFolderVolumes(state: State, spec: StackSpec, hash: (text:
 }
 
 /**
- * Returns the existing volume if an earlier release created it. Those releases treated a `device` path as a folder on
- * the node, not on the user's machine, so the volume is kept as it is.
+ * Returns the existing volume if an earlier davit release created it. Earlier releases treated a `device` path as a
+ * folder on the node, not on the user's machine. Such a volume is therefore kept as it is.
  */
 function legacyDeviceVolume(state: State, { name, stack }: VolumeSpec): VolumeSpec | undefined {
   const legacyVolume = [...state.volume.values()].find((volume) => volume.name === name && volume.stack === stack);

@@ -97,9 +97,9 @@ export function putPin({ createdOnNodeIds = [], staleNodeIds = [], ...pin }: Vol
 }
 
 /**
- * Pins a volume to node `to` (or to no node yet), and marks its data on all other nodes as stale. The data gets a new
- * generation ID. Its `lineage`, the history of these IDs, records that it supersedes the pin's earlier generations and
- * those in `reported`.
+ * Pins a volume to the node `to`, or to no node if `to` is undefined. Marks the volume's data on all other nodes as
+ * stale. The data gets a new generation ID. `lineage` is the history of these IDs. It records that the new generation
+ * supersedes the pin's earlier generations and those in `reported`.
  */
 export function repin(
   {
@@ -152,10 +152,10 @@ export type HostIdentity = {
 };
 
 /**
- * Finds the record of a joining host that was a node before and was removed. If davit's files on the host contain a
- * former node ID, that ID decides. Otherwise the SSH host key is compared. Machines cloned from one image may share a
- * key, so if the key is shared, the address decides instead. A known address with a different key means that the host
- * was reinstalled. Its volumes then show whether it still has data.
+ * Finds the removed node that a joining host used to be. If davit's files on the host contain a former node ID, that ID
+ * is used. Otherwise the SSH host key is compared. Machines cloned from one image may share a key. In that case the
+ * address is compared instead. A known address with a different key means that the host was reinstalled. Its volumes
+ * then show whether it still has data.
  */
 export function formerNode(state: State, { hostKey, address, formerId }: HostIdentity): RemovedNode | undefined {
   const byFormerId = state.removedNode.get(formerId ?? "");

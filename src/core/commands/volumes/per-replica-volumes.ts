@@ -87,8 +87,8 @@ export function checkPerReplicaNames(state: State, { name, perReplica }: VolumeS
 }
 
 /**
- * Resolves a volume that holds data. Throws `conflict` for a declared volume that is only the template of per-replica
- * volumes. `verb` names the operation in the error message, for example "export".
+ * Finds a volume that holds data. Throws `conflict` if the volume is only the template from which per-replica volumes
+ * are created. `verb` names the operation in the error message, for example "export".
  */
 export function resolveDataVolume(state: State, ref: string, verb: string): Volume {
   const volume = findByNameOrId("volume", state.volume.values(), ref);

@@ -25,9 +25,9 @@ import { stopTasksOnOtherNodes } from "./volumes.ts";
 const AUTO_PROMOTE_DELAY_MS = 300_000;
 
 /**
- * Promotes the replica on request. Throws `conflict` if there is no complete replica or the primary data is available,
- * and `unavailable` if the replica cannot be used now. `isPrimaryGone` means that the primary node has just reported
- * that its data is missing.
+ * Promotes the replica on request. Throws `conflict` if there is no complete replica, or if the primary data is still
+ * available. Throws `unavailable` if the replica cannot be used now. `isPrimaryGone` means that the primary node has
+ * just reported that its data is missing.
  */
 export function promoteVolumeReplica(
   ref: string,

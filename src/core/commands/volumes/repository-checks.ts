@@ -13,7 +13,10 @@ import { ownsRepository } from "./backup-ownership.ts";
 import { repositoryAccess } from "./backup-secrets.ts";
 import { backupOf, volumeEvent } from "./volume-backups.ts";
 
-/** A failed check is repeated rarely, because servers block clients whose logins keep failing. */
+/**
+ * How long to wait before a failed check is repeated. The wait is long because servers block clients whose logins keep
+ * failing.
+ */
 const RECHECK_INTERVAL_MS = 900_000;
 
 /** Matches restic's errors for a location that is readable but has no repository yet. */
@@ -48,7 +51,10 @@ export function isRepositoryCheckDue(state: State, volume: Volume, nowMs: number
   return !isCurrent && backupObstacles(state, volume).length === 0;
 }
 
-/** Returns why the next backup would fail, if the check of the current settings has found a reason. */
+/**
+ * Returns the failure that the check found with the current settings, if any. The next backup would fail for the same
+ * reason.
+ */
 export function repositoryCheckFailure(state: State, volume: Volume): string | undefined {
   const { repositoryCheck: check, lastFailures } = backupOf(state, volume.id);
   if (check?.failure === undefined || lastFailures?.backup !== undefined) return undefined;

@@ -19,7 +19,7 @@ import { unclaimedVolume } from "./backup-sources.ts";
 import { resolveDataSource, resolveImportTarget, importVolume } from "./volume-transfers.ts";
 import { forgetData } from "./volumes.ts";
 
-/** A run is abandoned after this many failures, until a user or its schedule requests a new one. */
+/** A run is abandoned after this many failures. A user or the schedule must then request a new run. */
 const MAX_FAILURES = 3;
 
 type BackupCommandInput = { readonly ref: string; readonly worldOf: (state: State) => World };
@@ -178,7 +178,7 @@ function abandonOtherData(
 /** A run with a higher priority replaces the current run. */
 const RUN_PRIORITY: Readonly<Record<BackupOperation, number>> = { verify: 0, backup: 1, restore: 2 };
 
-/** Starts a run, unless an identical one is already active. */
+/** Saves a request for a run, unless an identical run is already active. */
 function requestRun(
   before: VolumeBackup,
   volume: Volume,
@@ -416,7 +416,7 @@ export function recordRunFailure({ id, runId, nowMs }: FinishedRun, message: str
   };
 }
 
-/** Returns the record without the finished run, and without the earlier failure of its kind. */
+/** Returns the record without the finished run, and without the stored failure for this `kind` of run. */
 function withoutRun(record: VolumeBackup, runId: BackupRun["id"], kind: BackupOperation): VolumeBackup {
   const { run, lastFailures: failuresByKind = {}, ...rest } = record;
   const { [kind]: _cleared, ...otherFailures } = failuresByKind;

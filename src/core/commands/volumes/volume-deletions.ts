@@ -9,7 +9,9 @@ import type { State, World } from "../../model/world.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 
-/** The first protocol version in which agents can run host commands, which deleting data requires. */
+/**
+ * The first protocol version in which agents can run commands on their host. These commands are needed to delete data.
+ */
 export const FIRST_PROTOCOL_WITH_COMMANDS = 2;
 
 export type DeletionPlan = {
@@ -180,8 +182,8 @@ export function checkNoPendingDeletion(state: State, volume: string, nodeId: Nod
 }
 
 /**
- * Cancels the deletion of a volume's data on a node, if it cannot have started because the node is disconnected or a
- * task uses the volume. Throws `conflict` if the deletion may be running.
+ * Cancels the deletion of a volume's data on a node. This is allowed only if the deletion is blocked, because the node
+ * is disconnected or a task uses the volume. Otherwise the deletion may already be running, and this throws `conflict`.
  */
 export function cancelDeletionOn(
   state: State,

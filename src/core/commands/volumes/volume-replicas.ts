@@ -120,7 +120,8 @@ function planReplica(
 }
 
 /**
- * Returns why this node cannot hold the replica if it still has old data of these volumes. Otherwise returns undefined.
+ * A node cannot hold the replica while it still has old data of these volumes. Returns the reason in that case, and
+ * otherwise undefined.
  */
 function oldDataConflict(state: State, volumes: readonly Volume[], nodeId: NodeId): string | undefined {
   if (volumes.some((volume) => staleDataNodesOf(state, volume).includes(nodeId))) return OLD_COPY_REASON;
@@ -136,8 +137,8 @@ export type ReplicaAction =
   | { readonly kind: "copy"; readonly from: NodeId };
 
 /**
- * Returns the next action for a replica. A replica without `hasEmptyVolumes` was made by version 0.2.0, which skipped
- * empty volumes, so it is synced at once.
+ * Returns the next action for a replica. A replica without `hasEmptyVolumes` was made by davit 0.2.0, which skipped
+ * empty volumes. Such a replica is synced immediately.
  */
 export function nextReplicaAction({ state, presence }: World, replica: VolumeReplica, nowMs: number): ReplicaAction {
   const canRunCommands = (id: NodeId): boolean =>
@@ -235,8 +236,9 @@ export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): Upda
 export type SyncFailure = { readonly reason: string; readonly isNodeFull: boolean; readonly nowMs: number };
 
 /**
- * Records a failed attempt. The sync is given up after MAX_FAILED_TRIES, or at once if the node has no space, and a new
- * one starts later. Completely staged data is kept; `recordActivationFailure` limits its attempts.
+ * Records a failed attempt. The sync is given up after `MAX_FAILED_TRIES` failures, or immediately if the node has no
+ * space. A new sync starts later. If the data is already completely staged, it is kept, and `recordActivationFailure`
+ * limits the attempts to activate it.
  */
 export function recordReplicaFailure(replica: VolumeReplica, { reason, isNodeFull, nowMs }: SyncFailure): Update {
   return updateReplica(replica, ({ failedTries: earlierTries = 0, ...existing }, changeSet, state) => {

@@ -83,7 +83,7 @@ export function moveVolume({ ref, node, unsuitableNodes, worldOf }: MoveInput): 
   };
 }
 
-/** Wraps a move, so that it first deletes the old copies of its volumes on the target node. */
+/** Wraps a move command, so that it first deletes any old copies of the volumes on the target node. */
 export function deletingOldCopies(move: Command<Volume>): Command<Volume> {
   return (state, context) => {
     const outcome = move(state, context);
@@ -311,8 +311,8 @@ export function nextTransferAction({ state, presence }: World, transfer: VolumeT
 type Update = (state: State) => CommandOutcome<void>;
 
 /**
- * Stops the volumes' services for the final pass, once most of the data is copied. Throws `conflict` if they could not
- * start on the new node.
+ * Stops the volumes' services for the final copy pass, after most of the data has been copied. Throws `conflict` if the
+ * services would not be able to start on the new node.
  */
 export function beginCutover(id: VolumeTransfer["id"], worldOf: WorldOf, nowMs: number): Update {
   return (state) => {

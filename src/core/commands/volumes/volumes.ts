@@ -96,8 +96,8 @@ function removeSingleVolume(
 }
 
 /**
- * Deletes a volume's stale data, which was abandoned or left behind by a move, on one node or on all. The current data is
- * kept.
+ * Deletes a volume's stale data on one node or on all nodes. Stale data is data that was abandoned, or that a move left
+ * behind. The current data is kept.
  */
 export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volume> {
   return (state, { nowMs }) => {
@@ -238,9 +238,9 @@ export type DataSwitch = {
 };
 
 /**
- * Makes the data on node `to` the volume's current data, and marks all other data as stale. The volume's replica (its
- * standby copy on a second node) becomes stale too. It is a copy of the abandoned data, so a later sync must not
- * overwrite it.
+ * Switches the volume to the data on the node `to`, and marks all other data as stale. If this abandons the current
+ * data, the volume's replica (its standby copy on a second node) becomes stale too. The replica is then a copy of the
+ * abandoned data, so a later sync must not overwrite it.
  */
 export function switchData(
   state: State,

@@ -130,8 +130,9 @@ function slotStateOf(tasks: readonly EvaluatedTask[]): SlotState {
   if (last === undefined) return { kind: "open" };
   if (current === undefined) return { kind: "open", replaces: last };
   if (hasFailedPermanently(current)) return { kind: "failed", task: current };
-  // A task that is bound to one node waits for that node. A stranded task (its node's engine is down) is replaced after
-  // `stopIfNodeUnavailable` has stopped it.
+  // If the task's node is lost, the slot needs a new task, with two exceptions. A task that is bound to one node waits
+  // for that node. A stranded task (its node's engine is down) is replaced only after `stopIfNodeUnavailable` has
+  // stopped it.
   return current.isOnLostNode && !current.isStranded && current.record.onlyNode === undefined
     ? { kind: "open", replaces: current }
     : { kind: "active" };
@@ -170,8 +171,8 @@ function stopIfNodeUnavailable(builder: PlanBuilder, task: EvaluatedTask): void 
 }
 
 /**
- * Whether a task must leave its draining node now. Moving a job's task loses its progress, so it may continue until the
- * drain deadline, if there is one.
+ * Whether a task must leave its draining node now. A job's task loses its progress when it moves, so it may keep
+ * running until the drain deadline, if there is one.
  */
 function mustLeaveDrainingNode(view: ClusterView, task: EvaluatedTask): boolean {
   if (view.node(task.record.nodeId)?.availability !== "drain") return false;

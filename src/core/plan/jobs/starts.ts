@@ -55,8 +55,8 @@ function scheduleKeyOf({ spec }: JobContext, suspended: boolean): string {
 const MAX_CLOCK_SETBACK_MS = 86_400_000;
 
 /**
- * Returns the job state after its schedule was changed, suspended or resumed. A new or resumed schedule starts now:
- * earlier scheduled times and successes trigger no run.
+ * Returns the job state after its schedule was changed, suspended or resumed. A new or resumed schedule starts now.
+ * Earlier scheduled times trigger no run, and neither do earlier successes of the jobs in the `after` list.
  */
 function rescheduledState(context: JobContext, scheduleKey: string): JobState {
   const { job, builder, runs, spec, nextRunTime } = context;

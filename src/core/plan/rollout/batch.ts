@@ -118,7 +118,8 @@ export function planHandovers(
 }
 
 /**
- * Returns how many healthy tasks may be stopped now. Tolerated failures count as healthy, or the rollout would stall.
+ * Returns how many healthy tasks may be stopped now. Failed slots within the allowed failure ratio count as healthy,
+ * because otherwise the rollout would stall.
  */
 function stoppableCount(policy: UpdatePolicy, progress: SlotProgress): number {
   const { done, failed, toleratedFailures: tolerated, outdated, preparing, changing } = progress;

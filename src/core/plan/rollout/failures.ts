@@ -1,6 +1,6 @@
-// Fails a rollout after too many failed tasks or too long without progress; it then pauses or rolls back. A failed
-// version gets no new tasks, and a rollback is never rolled back. Pauses and the delay between batches do not count
-// towards the progress deadline. Pure.
+// Marks a rollout as failed if too many tasks have failed, or if it has made no progress for too long. The rollout then
+// pauses or rolls back. A failed version gets no new tasks, and a rollback is never rolled back. Pauses and the delay
+// between batches do not count towards the progress deadline. Pure.
 
 import { lastGoodVersion, progressDeadlineMs, formatSpan } from "../../facts/rollouts.ts";
 import { hasFailedSinceResize } from "../../facts/tasks.ts";

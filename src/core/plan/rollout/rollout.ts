@@ -79,8 +79,8 @@ function waitsForDependency(builder: PlanBuilder, snapshot: ServiceSnapshot, rol
 }
 
 /**
- * Updates slots that were unreachable during the rollout, because a node that comes back still has an old task. Returns
- * true if it added a step.
+ * Updates slots whose nodes were unreachable during the rollout. When such a node comes back, it still has an old task.
+ * Returns true if a step was added.
  */
 function updateRemainingSlots(
   builder: PlanBuilder,

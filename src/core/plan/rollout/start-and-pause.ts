@@ -105,8 +105,8 @@ const STATE_LABELS: Partial<Readonly<Record<RolloutState, string>>> = {
 };
 
 /**
- * Resumes a rollout. The paused time does not count towards its timers. `isManual` is true if a user paused it. Otherwise
- * a failure paused it, and the failures so far are ignored from now on (`ignoredFailures` is their number).
+ * Resumes a rollout. The paused time does not count towards its timers. If a failure rather than a user paused the
+ * rollout, the failures so far are ignored from now on. `ignoredFailures` stores their number.
  */
 function resume(builder: PlanBuilder, rollout: Rollout, resumes: number): void {
   const { nowMs } = builder.view;

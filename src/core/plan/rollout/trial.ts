@@ -71,7 +71,10 @@ function describeDelay(holdMs: number): string {
   return holdMs === 0 ? "at once" : `after ${formatSpan(holdMs)} of good health`;
 }
 
-/** Ends the trial: canaries continue with the other slots, blue-green switches all traffic. */
+/**
+ * Ends the trial. A canary update continues with the other slots. A blue-green update switches all traffic to the new
+ * tasks.
+ */
 function promote(builder: PlanBuilder, rollout: Rollout, reason: string, strategy: UpdateStrategy | undefined): void {
   const { progress: _progress, ...rest } = rollout;
   const isSwitch = strategy?.kind === "blue-green";

@@ -54,7 +54,8 @@ export class Activator {
 
   /**
    * Updates listeners and endpoints to match the network view. Returns the listening address and ports of each service.
-   * Only scale-to-zero services have the field `waking`: the ports on which a connection scales them up.
+   * Only scale-to-zero services have the field `waking`. It lists the ports on which a new connection scales the
+   * service up.
    */
   update(view: NetworkView): ReadonlyMap<ServiceId, Activation> {
     const address = gatewayOf(view.node.subnet);
@@ -76,7 +77,7 @@ export class Activator {
     return new Map([...this.#services].map(([id, activator]) => [id, { address, ports: activator.localPorts }]));
   }
 
-  /** The services that have held or proxied connections on this node. */
+  /** The services with open connections on this node, whether those connections are held or proxied. */
   get activeServices(): readonly ServiceId[] {
     return [...this.#services].filter(([, activator]) => activator.isInUse).map(([id]) => id);
   }

@@ -1,6 +1,6 @@
-// Runs DNS for the node's containers: builds the zone from the routes, listens on the bridge's address, and writes each
-// task's resolv.conf. That file is created before the container and is updated in place, because a bind mount keeps
-// referring to the original file.
+// Runs DNS for the node's containers: builds the DNS zone from the network configuration, listens on the bridge's
+// address, and writes each task's resolv.conf. That file is created before the container. It is updated in place,
+// because a bind mount keeps referring to the original file.
 
 import { chmod, mkdir, open, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";

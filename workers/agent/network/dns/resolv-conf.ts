@@ -1,5 +1,6 @@
-// Renders a container's /etc/resolv.conf, and parses the host's. davit adds no search list: its resolver resolves short
-// names by the client's address, and musl, glibc and busybox apply search lists differently. Pure.
+// Renders a container's /etc/resolv.conf, and parses the host's resolv.conf. davit adds no `search` list of its own,
+// because musl, glibc and busybox apply such lists differently. Instead, davit's resolver uses the client's address to
+// decide what a short name means. Has no side effects.
 
 import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { TaskAssignment } from "../../../../src/core/model/assignments.ts";
@@ -7,8 +8,9 @@ import { RESOLV_CONF } from "../../engine/create-body.ts";
 import { gatewayOf } from "./zone.ts";
 
 /**
- * Lists this node's resolver, then a peer's as a fallback while this node's agent restarts. A task with its own `dns`
- * setting gets no fallback, because peers do not have its upstream servers.
+ * Renders a task's resolv.conf. The first nameserver is this node's resolver. The second is another node's resolver, as
+ * a fallback while this node's agent restarts. A task with its own `dns` setting gets no fallback, because other nodes
+ * do not know the servers in that setting.
  */
 export function renderResolvConf(task: TaskAssignment, mesh: MeshRoutes, nodeId: string): string {
   const { dns = [], dnsSearch, dnsOptions } = task.container.runtime;

@@ -1,6 +1,6 @@
 // Resolves the cluster's DNS names from the network configuration (the routes). A container is identified by its source
-// address and can resolve only the services that share a network with it. An endpoint's `standing` is its state: "in"
-// means ready, and "out" means draining. Pure.
+// address and can resolve only the services that share a network with it. An endpoint is one task of a service. Its
+// `standing` field is `in` if the task is ready, and `out` if it is draining. Has no side effects.
 
 import type { Endpoint, MeshRoutes, ServiceRoutes } from "../../../../src/core/model/routes.ts";
 import { parseCidr, renderAddress } from "../../../../src/core/model/subnets.ts";

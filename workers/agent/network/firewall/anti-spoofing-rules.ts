@@ -1,6 +1,7 @@
-// Plans the anti-spoofing rules that restrict each bridge port to its container's IP and MAC address. They have their
-// own table, `bridge davit`, which sees a frame before the bridge learns from it or forwards it. Until a port's
-// container is identified, only the subnet check in `ip davit` applies to that port. Pure.
+// Plans the anti-spoofing rules that restrict each bridge port to its container's IP and MAC address. The rules have
+// their own nftables table, `bridge davit`. It checks each Ethernet frame before the bridge learns the sender's MAC
+// address or forwards the frame. Until a port's container is identified, only the subnet check in the table `ip davit`
+// applies to that port. Has no side effects.
 
 import type { Ruleset } from "./ruleset.ts";
 
@@ -19,8 +20,9 @@ export type BridgePort = {
 export const ANTI_SPOOFING_TABLE = "bridge davit";
 
 /**
- * Plans the table. The set `seats` holds the identified bridge ports, and the chain `check_seat` checks their
- * addresses. ARP probes are allowed: their sender address is 0.0.0.0, so they cannot change a neighbour's cache.
+ * Plans the table. The set `seats` holds the bridge ports whose container is known. The chain `check_seat` checks the
+ * source addresses of frames from those ports. ARP probes are allowed: their sender address is 0.0.0.0, so they cannot
+ * change another container's ARP cache.
  */
 export function planAntiSpoofing(bridgePorts: readonly BridgePort[]): Ruleset {
   const elements = (key: (bridgePort: BridgePort) => string): ReadonlyMap<string, string> =>

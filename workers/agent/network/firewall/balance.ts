@@ -21,9 +21,9 @@ export function activeEndpoints(endpoints: readonly Endpoint[]): readonly Endpoi
 export type BalanceRule = { readonly condition: string; readonly target: string };
 
 /**
- * Returns the rules in order. A packet that matches no rule would be rejected, so the last rule matches everything.
- * This matters while rules are being replaced, because the kernel then empties their maps. `endpoints` is a non-empty
- * result of `activeEndpoints`. `port`, if given, is appended to each target.
+ * Returns the rules in order. `endpoints` is a non-empty result of `activeEndpoints`. `port`, if given, is appended to
+ * each target. The last rule matches every packet, because a packet that matches no rule would be rejected. That could
+ * happen while rules are being replaced: the kernel then empties the nftables maps in those rules.
  */
 export function balanceRules(
   endpoints: readonly Endpoint[],

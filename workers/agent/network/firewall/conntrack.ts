@@ -1,7 +1,7 @@
-// Reads and edits the kernel's connection tracking table with the `conntrack` program. It counts the open connections
-// to a container and deletes the entries of removed containers. For an endpoint that still exists but gets no new
-// connections, it deletes only UDP flows and unanswered TCP attempts, so that the client's next packet is load-balanced
-// again. A UDP flow would otherwise never expire while the client sends.
+// Reads and edits the kernel's connection tracking table with the `conntrack` program. This module counts the open
+// connections to a container and deletes the entries of removed containers. An endpoint may also still exist but get no
+// new connections. Then only its UDP flows and unanswered TCP attempts are deleted, so that the client's next packet is
+// load-balanced again. Otherwise a UDP flow would last as long as the client keeps sending.
 
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";
@@ -51,8 +51,8 @@ const FORWARDING_STATES = new Set([
 ]);
 
 /**
- * Derives the age of a handshake from its remaining lifetime. The kernel keeps SYN_SENT entries for 120 seconds and
- * SYN_RECV entries for 60.
+ * Returns whether an incomplete handshake is at most eight seconds old. The age follows from the entry's remaining
+ * lifetime: the kernel keeps SYN_SENT entries for 120 seconds and SYN_RECV entries for 60.
  */
 function isConnecting(state: string | undefined, remainingSeconds: number): boolean {
   return (state === "SYN_SENT" && remainingSeconds >= 112) || (state === "SYN_RECV" && remainingSeconds >= 52);

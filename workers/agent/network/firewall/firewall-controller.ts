@@ -22,8 +22,9 @@ import type { AntiSpoofing } from "./anti-spoofing.ts";
 import { renderDifference, renderRuleset, type Ruleset } from "./ruleset.ts";
 
 /**
- * The range of the interval for polling the bridge. Docker may identify a new container later than the kernel reports
- * its port, so polling follows each event. While nothing changes, the interval grows from `min` to `max`.
+ * The shortest and longest interval for polling the bridge. Polling is needed after each kernel event, because the
+ * kernel may report a new port before Docker can say which container owns it. While nothing changes, the interval grows
+ * from `min` to `max`.
  */
 const BRIDGE_POLL_MS = { min: 500, max: 30_000 } as const;
 /**
@@ -250,8 +251,8 @@ export class FirewallController implements NetworkController {
 
   /**
    * Deletes unanswered connection attempts to endpoints that no longer get new connections. A client resends a lost SYN
-   * to the same endpoint after one second and after three, and the endpoint may have stopped by then. If there are any
-   * such attempts, this method first waits briefly, and keeps those that are answered in that time.
+   * to the same endpoint after one second and again after three seconds. The endpoint may have stopped by then. If
+   * there are any such attempts, this method first waits briefly, and keeps those that are answered in that time.
    */
   async #deleteUnansweredAttempts(view: NetworkView): Promise<readonly string[]> {
     const { conntrack, clock } = this.#deps;

@@ -19,8 +19,8 @@ export interface FirewallHost {
    */
   bridgeIndex(): Promise<string | undefined>;
   /**
-   * Applies the interface settings that the rules need. This includes the bridge if it exists; its settings are lost
-   * when it is removed.
+   * Applies the network interface settings that the rules need. The bridge is configured too, if it exists. A bridge
+   * loses these settings when it is removed.
    */
   prepareLinks(addresses: NodeAddresses, hasBridge: boolean): Promise<void>;
   removeServiceRoute(): Promise<void>;
@@ -28,7 +28,10 @@ export interface FirewallHost {
   setHairpin(): Promise<void>;
   /** Makes the kernel expire closed connections sooner. Returns the reason if that fails. */
   shortenTimeWait(): Promise<string | undefined>;
-  /** Returns the output of `nft list chain` for each chain of another program on the forward hook, by name. */
+  /**
+   * Lists the chains that other programs have attached to the `forward` hook. Maps each chain's name to the output of
+   * `nft list chain`.
+   */
   readForwardChains(): Promise<ReadonlyMap<string, string>>;
   readDockerFirewall(): Promise<DockerFirewall>;
   /** Runs a command. Rejects with its error output unless it exits with 0. */

@@ -48,9 +48,9 @@ export function finalChains(addresses: NodeAddresses): readonly (readonly [strin
 }
 
 /**
- * Returns the filter chains: first for source addresses, then for forwarded traffic (`judge`), then for traffic to the
- * host itself (`host_door`). The map `narrowed` holds the destinations that have an access policy, and `senders` maps
- * each container to its egress rules.
+ * Returns the filter chains. `check_source` checks source addresses, `judge` filters forwarded traffic, and `host_door`
+ * filters traffic to the host itself. The map `narrowed` holds the destinations that have an access policy. The map
+ * `senders` holds each container's rules for outgoing traffic.
  */
 export function isolationChains(
   addresses: NodeAddresses,

@@ -43,8 +43,8 @@ export class LinuxBridgePorts implements BridgePortHost {
   }
 
   /**
-   * Enters the namespace through Docker's path, not through a process id. The id may have been reused by another
-   * process.
+   * Enters the container's network namespace through the file path that Docker reports. A process ID would be unsafe,
+   * because another process may have reused it.
    */
   async hostInterfaceIndex(containerId: string): Promise<number | undefined> {
     const result = await this.#runInNamespace(containerId, ["ip", "-o", "link", "show", "dev", "eth0"]);

@@ -1,4 +1,5 @@
-// Implements FirewallHost on Linux with nft, ip, bridge, iptables and the files in /proc and /sys.
+// Implements FirewallHost on Linux with the programs `nft`, `ip`, `bridge` and `iptables`, and with the files in /proc
+// and /sys.
 
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";

@@ -15,8 +15,8 @@ export type Membership = {
 };
 
 /**
- * The start of a match for connections that entered through a port published by davit or Docker, not through a service
- * address. The caller completes it by appending the range of service addresses (the service pool).
+ * The first part of an nftables condition. It matches connections that entered through a port published by davit or
+ * Docker, not through a service address. To complete it, append the range of service addresses (the service pool).
  */
 export const MATCH_PUBLISHED_PORT = "ct status dnat ct original ip daddr != ";
 

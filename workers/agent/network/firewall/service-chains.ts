@@ -71,8 +71,8 @@ export function planServiceChains(view: NetworkView): ServiceChains {
 }
 
 /**
- * Skips NAT for a container that shares no network with the service, so the connection is rejected at the service
- * address. After NAT it could not be rejected as cleanly.
+ * Skips NAT for a container that shares no network with the service. The connection then still has the service address
+ * as its destination, and is rejected there. Rejecting it after NAT would be less clean.
  */
 function skipNonMembers(service: ServiceRoutes): readonly string[] {
   const notInAnyNetwork = service.networks.map(({ network }) => `ip saddr != @${networkSetName(network)}`);
@@ -80,8 +80,8 @@ function skipNonMembers(service: ServiceRoutes): readonly string[] {
 }
 
 /**
- * Marks the connections of a scale-to-zero service, so that its traffic can be detected. Only such a service has
- * `waking`, the ports that scale it up.
+ * Marks the connections of a scale-to-zero service, so that its traffic can be detected. Only such a service has the
+ * field `waking`, which lists the ports on which a new connection scales it up.
  */
 function activityMarkRules(service: ServiceRoutes): readonly string[] {
   return service.waking === undefined ? [] : [`ct mark set ct mark | ${hex(ACTIVITY_MARK)}`];

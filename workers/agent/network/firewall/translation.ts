@@ -1,6 +1,7 @@
-// Plans the chains that do NAT and set marks. They send connections for service addresses and published ports to an
-// endpoint. Marks route replies back through the entry node (the node that accepted the connection), which preserves
-// the client's address. If replies could not return otherwise, the source is changed to the node's address. Pure.
+// Plans the nftables chains that do NAT and set marks. They send connections for service addresses and published ports
+// to an endpoint. The node that accepted a connection is called its entry node. The marks are used to route replies
+// back through that node, which preserves the client's address. If replies have no other way back, the source address
+// is changed to the node's address. Has no side effects.
 
 import { BRIDGE } from "../../plan/types.ts";
 import { MESH_LINK, PEER_MASK, PUBLISHED_MARK, TUNNEL_LINK, tunnelMacAddress } from "../mesh/names.ts";
@@ -11,9 +12,9 @@ import type { Chain } from "./ruleset.ts";
 const MATCH_ENTERED_HERE = `ct mark & ${hex(PUBLISHED_MARK)} != 0`;
 
 /**
- * Returns the base chains in the order in which a packet passes them. `part_entries` and `mark_entries` record a
- * connection's entry node, as a conntrack zone and a mark. `enter` does destination NAT for incoming connections, and
- * `enter_here` for the host's own. `leave` does source NAT.
+ * Returns the base chains in the order in which a packet passes them. Two chains record a connection's entry node:
+ * `part_entries` as a conntrack zone, and `mark_entries` as a mark. `enter` does destination NAT for incoming
+ * connections, and `enter_here` does it for connections that the host itself opens. `leave` does source NAT.
  */
 export function translationChains(addresses: NodeAddresses): readonly (readonly [string, Chain])[] {
   const { pool } = addresses;

@@ -29,7 +29,7 @@ export type BackendPool = {
   /** The number of the next backend to create. */
   readonly next: number;
   readonly backends: readonly Backend[];
-  /** The global settings that the proxy runs with. The field is called `frame` in the stored file. */
+  /** The global settings that the proxy runs with. The name `frame` matches the key in the stored file. */
   readonly frame: GlobalSettings;
 };
 
@@ -57,7 +57,7 @@ export function planBackendPool(
 ): BackendPool {
   const isFree = ({ route }: Backend): boolean => route === undefined || !requests.some(({ key }) => key === route);
   const defaultBackends = previousPool.backends.filter(({ signature }) => signature === spareSignature);
-  // Reuse recently released backends last. The running proxy may still send requests for their old route to them.
+  // Reuse recently released backends last. The running proxy may still be using them for their old routes.
   const freeBackends = [
     ...defaultBackends.filter(({ route }) => route === undefined),
     ...defaultBackends.filter((backend) => backend.route !== undefined && isFree(backend)),

@@ -42,7 +42,7 @@ import { type ProxyConfig, type ProxyCertificate, proxyConfig } from "./proxy-co
 export const MIN_RELOAD_INTERVAL_MS = 60_000;
 /** How often the rules that open ports 80 and 443 in the host's firewall are reapplied. */
 const OPEN_PORTS_INTERVAL_MS = 600_000;
-/** How long the new worker may take to respond after a reload is requested. */
+/** How long HAProxy's new worker process may take to respond after a reload is requested. */
 const RELOAD_TIMEOUT_MS = 15_000;
 const RELOAD_POLL_MS = 50;
 /**
@@ -102,13 +102,13 @@ export class IngressController implements NetworkController {
     this.#counters = new TrafficCounters({ files: context.stateFiles, bootMs: () => context.clock.bootMs() });
   }
 
-  /** Describes the problems that remain after the last apply, or is undefined if there are none. */
+  /** Describes the problems that remain after the last call to `apply`. Undefined if there are none. */
   get error(): string | undefined {
     const problems = [...this.#problems, ...this.#rejectedConfig.messages];
     return problems.length === 0 ? undefined : problems.join("; ");
   }
 
-  /** The reason why the last apply could not start the proxy. */
+  /** The reason why the last call to `apply` could not start the proxy. */
   get failure(): string | undefined {
     return this.#startError;
   }
@@ -437,7 +437,7 @@ export class IngressController implements NetworkController {
     }
   }
 
-  /** Records a problem, without duplicates, until the next apply. */
+  /** Records a problem, unless it is already recorded. The list is cleared the next time a view is applied. */
   #addProblem(problem: string): void {
     if (!this.#problems.includes(problem)) this.#problems = [...this.#problems, problem];
   }

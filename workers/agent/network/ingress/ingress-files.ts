@@ -7,7 +7,7 @@ import { dirname, join } from "node:path";
 export interface IngressFiles {
   /** Returns undefined if the file does not exist. */
   read(name: string): Promise<string | undefined>;
-  /** Returns false if the file already had this content. The content is synced to disk when it resolves. */
+  /** Writes the file and syncs it to disk. Returns false if the file already had this content. */
   write(name: string, text: string): Promise<boolean>;
   /** Lists the names in a directory. Returns an empty list if it does not exist. */
   list(directory: string): Promise<readonly string[]>;

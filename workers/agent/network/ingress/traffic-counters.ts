@@ -1,7 +1,7 @@
-// Accumulates traffic counters per service. HAProxy counts per worker and backend, and loses the counters when a worker
-// exits, so each increase since the previous sample is added to the backend's service. The last sample and the totals
-// share one file, so an agent restart neither loses nor duplicates counts. Traffic that an old worker handles after its
-// last sample is not counted.
+// Accumulates traffic counters per service. HAProxy keeps counters for each worker process and backend, and loses them
+// when the worker exits. So each increase since the previous sample is added to a total for the backend's service. The
+// last sample and the totals share one file, so an agent restart neither loses nor duplicates counts. Traffic that an
+// old worker handles after its last sample is not counted.
 
 import {
   addCounts,

@@ -1,7 +1,8 @@
 // Keeps a clone of a node out of the WireGuard mesh. A clone has the node's key, so peers would send it the node's
 // traffic. While the coordinator is connected, the agent records the machine's hardware IDs and IP addresses. If the
-// host later has none of the recorded values, it is treated as a clone until the coordinator connects to it. One
-// matching value is enough to pass, so the real node can change either its address or its hardware.
+// host later has none of the recorded values, it is treated as a clone until the coordinator connects to it. A host
+// with at least one recorded value is not treated as a clone, so the real node can change either its address or its
+// hardware.
 
 import { readFile } from "node:fs/promises";
 import { readIfExists, writeIfChanged } from "./files.ts";
@@ -24,7 +25,10 @@ const PLACEHOLDER_ID =
   /^(03000200-0400-0500-0006-000700080009|00020003-0004-0005-0006-000700080009|12345678-.*|[0f-]*)$/i;
 const NO_MAC_ADDRESS = /^[0:.]*$/;
 
-/** Returns undefined without a usable UUID, and in a container, which shows the UUID of its host. */
+/**
+ * Returns the firmware's UUID, or undefined if there is no usable one. Also returns undefined in a container, because a
+ * container sees the UUID of its host.
+ */
 export async function readFirmwareId(): Promise<string | undefined> {
   if ((await readIfExists("/run/systemd/container")) !== undefined) return undefined;
   const id = (await readFile("/sys/class/dmi/id/product_uuid", "utf8").catch(() => "")).trim();

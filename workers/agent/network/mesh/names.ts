@@ -11,8 +11,8 @@ export const TUNNEL_ID = 7373;
 /** UDP port of the tunnel's outer packets. */
 export const TUNNEL_PORT = 7373;
 /**
- * The routing table for connections that entered this node through a published port. Replies to connections that
- * entered at node number J use table FIRST_TABLE + J.
+ * The routing table for connections that entered this node through a published port. Each peer has a table too. If a
+ * connection entered the cluster at the peer with node number J, its replies use table `FIRST_TABLE + J`.
  */
 export const FIRST_TABLE = 7300;
 /**

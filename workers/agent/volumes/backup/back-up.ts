@@ -1,5 +1,6 @@
 // Creates one restic snapshot of a volume, and checks whether files are missing from it. The exit code is not enough
-// for that: it is 3 both for an unreadable file and for one that a program deleted during the backup.
+// for that check. `restic` exits with 3 both if a file was unreadable and if a program deleted a file during the
+// backup.
 
 import { lstat } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";

@@ -18,7 +18,10 @@ export type RunResult = { readonly exitCode: number; readonly stdout: string; re
 
 export type BackupHost = VolumeHost & { readonly run: typeof runCaptured };
 
-/** Limits the memory for a program's output. The result is at its end. */
+/**
+ * Limits the memory used for a program's output. The end of the output is kept, because programs print their result
+ * last.
+ */
 const MAX_OUTPUT_CHARS = 16 * 1024 * 1024;
 
 /** Runs a program to its end and returns its output. The exit code is 127 if it is missing. */

@@ -1,4 +1,5 @@
-// Checks that backups in a folder of this node would outlast a reboot and the loss of their volume.
+// Checks that a folder on this node is a safe place for a volume's backups. They must survive a reboot and the loss of
+// the volume.
 
 import { realpath, statfs } from "node:fs/promises";
 import { dirname } from "node:path";

@@ -11,7 +11,10 @@ import type { BackupHost, RunResult } from "./backup-host.ts";
 const CANCEL_GRACE_MS = 60_000;
 const MAX_OUTPUT_CHARS = 300;
 
-/** Shells that fail a pipe if any of its commands fails. The options make bash behave like Debian's `sh`. */
+/**
+ * Shell invocations with `pipefail`, so that a pipeline fails if any of its commands fails. The extra options for
+ * `bash` make it behave like Debian's `sh`.
+ */
 const PIPEFAIL_SHELLS = [
   ["sh", "-o", "pipefail", "-c"],
   ["bash", "--posix", "-O", "xpg_echo", "-o", "pipefail", "-c"],
@@ -70,8 +73,8 @@ async function findContainer(
 }
 
 /**
- * If the command is a shell pipeline, returns it with a shell that supports pipefail. Adds a warning if the container
- * has no such shell.
+ * If the command is a shell pipeline, rewrites it to run in a shell that supports `pipefail`. Adds a warning if the
+ * container has no such shell.
  */
 async function withPipefail(container: Container, name: string, argv: readonly string[]): Promise<readonly string[]> {
   const [program, flag, text = "", ...args] = argv;

@@ -22,7 +22,7 @@ export type Restic = {
   readonly mustRun: (args: readonly string[]) => Promise<string>;
   /** Like `run`, but gives up early on a server that does not answer. restic would retry for 15 minutes. */
   readonly runOrGiveUp: (args: readonly string[]) => Promise<RunResult>;
-  /** True if the installed version is at least 0.`minor`. */
+  /** True if the installed restic is new enough. For example, `isAtLeast(15)` checks for version 0.15 or newer. */
   readonly isAtLeast: (minor: number) => Promise<boolean>;
 };
 

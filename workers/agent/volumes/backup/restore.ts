@@ -86,8 +86,9 @@ async function restoreInto(restic: Restic, request: RestoreRequest, path: string
 }
 
 /**
- * Throws if the restore would not fit on the disk. A snapshot's size includes the holes of sparse files, so their size
- * is estimated from the volume's current files and subtracted.
+ * Throws if the restore would not fit on the disk. A snapshot's size includes the holes in sparse files. If restic can
+ * restore holes (`keepsHoles`), their size is estimated from the volume's current files and subtracted. With
+ * `mayDeletePrevious`, a restore deletes the volume's current data if that is necessary and makes enough room.
  */
 async function ensureRoom(
   { host }: Restic,

@@ -58,7 +58,7 @@ export class HistoryFiles {
   }
 }
 
-/** A damaged file counts as absent, so that it does not keep a service from its data. */
+/** A damaged file is treated as missing, so that it cannot stop a service from using its data. */
 function parse(text: string | undefined): HistoryFile | undefined {
   if (text === undefined) return undefined;
   try {

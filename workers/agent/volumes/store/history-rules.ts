@@ -99,8 +99,8 @@ export function checkReplaceable({ folder, history }: VolumeData, request: Activ
 }
 
 /**
- * Whether an activation may delete the existing data. That is allowed if it is empty, or if it is an earlier replica of
- * the same data and the staged data is not empty.
+ * Whether an activation may delete the existing data. Empty data may always be deleted. An earlier replica of the same
+ * data may be deleted too, unless the staged data is empty.
  */
 export function isDisposable(
   { folder, history }: VolumeData,

@@ -42,7 +42,11 @@ export class VolumeStore {
     this.#files = new HistoryFiles(input.disk, input.clusterId);
   }
 
-  /** Lists all volumes that have data. Also updates the last-used time of those that a running container mounts. */
+  /**
+   * Lists all volumes that have data. Also updates the last-used time of those that a running container uses. In the
+   * result, `isMounted` marks a volume whose data is outside Docker's own folder, because it has a non-local driver or
+   * the `device` option.
+   */
   async list(): Promise<readonly StoredVolume[]> {
     const result: StoredVolume[] = [];
     for (const volume of await this.#input.volumes.list()) {

@@ -29,7 +29,10 @@ const SPACE_CHECK_INTERVAL_BYTES = 1024 * 1024;
 
 const WITHOUT_USER_NAMES = ["unshare", "--mount", "sh", "-c", withoutUserNamesScript, "davit-export"];
 
-/** A file that changes meanwhile is archived as it was when it was read. */
+/**
+ * Exports a volume as a tar archive. Files may change during the export. The archive then contains whatever `tar` read
+ * from them.
+ */
 export const exportArchive: VolumeOperation<"exportArchive"> = async (context, { volume }) => {
   const { output, signal } = context;
   const path = await dataPathOf(context, volume);

@@ -36,7 +36,7 @@ export const checkMoveTarget: VolumeOperation<"checkMoveTarget"> = async (contex
   return null;
 };
 
-/** Returns the space of the data that this node already has of these volumes. */
+/** Returns the disk space that these volumes already occupy on this node. */
 async function previousDataSpace(context: OperationContext, volumes: readonly CopyNames[]): Promise<Space> {
   const total = { bytes: 0, inodes: 0 };
   for (const { volume } of volumes) {

@@ -1,5 +1,5 @@
-// Classifies the error messages of find, tar and rsync as harmless or fatal. Their exit codes do not distinguish a read
-// error from a file that a running service has deleted. Pure.
+// Classifies the error messages of `find`, `tar` and `rsync` as harmless or fatal. Their exit codes are the same
+// whether a file was unreadable or a running service has deleted it. Pure.
 
 const XATTRS_UNSUPPORTED = /xattr(at)?: Operation not supported$/;
 
@@ -27,7 +27,7 @@ export function isHarmless(line: string, isFinal: boolean): boolean {
   return XATTRS_UNSUPPORTED.test(line) || (!isFinal && FILE_CHANGED.test(line));
 }
 
-/** Whether the line is the summary with which rsync ends after it has skipped some files. */
+/** Whether the line is the final summary that `rsync` prints if it has skipped some files. */
 export function isRsyncSummary(line: string): boolean {
   return /^rsync (error|warning): some files.* \(code 2[34]\)/.test(line);
 }

@@ -1,5 +1,5 @@
-// Lists the files of a volume. The lists are files on disk that find and sort write, so the agent's memory use does not
-// depend on the number of files.
+// Lists the files of a volume. The programs `find` and `sort` write the listings to disk, so the agent's memory use
+// does not depend on the number of files.
 
 import { createHash } from "node:crypto";
 import { mkdir, rm } from "node:fs/promises";
@@ -7,8 +7,8 @@ import { mustRunProgram, programError, runProgram } from "../program.ts";
 import { isHarmless } from "./file-errors.ts";
 
 /**
- * The `find -printf` format of a listing's records. The inode number and ctime reveal changes that keep the size and
- * mtime, and files that took another file's path when a folder was renamed.
+ * The `find -printf` format of a listing's records. The inode number and ctime reveal a change even if the size and
+ * mtime stay the same. They also reveal when a path refers to a different file because a folder was renamed.
  */
 const RECORD_FORMAT = String.raw`%i %C@ %y %n %b %s %p\0`;
 

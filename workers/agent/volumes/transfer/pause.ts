@@ -7,7 +7,7 @@ import type { VolumeUser } from "../../../../src/ports/engine-volumes.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { mustRunProgram, runProgram } from "../program.ts";
 
-/** A systemd timer resumes the containers after the limit, even if the coordinator or the agent fails. */
+/** Pauses the containers. A systemd timer resumes them after `limitMs`, even if the coordinator or the agent fails. */
 export const pauseUsers: VolumeOperation<"pauseUsers"> = async (context, { volumes, limitMs }) => {
   const containerIds = [...new Set((await runningUsersOf(context, volumes)).map(({ id }) => id))];
   const timer = `davit-unpause-${randomUUID()}`;

@@ -69,7 +69,7 @@ async function selectChangedFiles(
     file.appendFile(records.map(({ path }) => `${path}\0`).join(""), "latin1");
   const onDifferences = async (lines: readonly string[]): Promise<void> => {
     totals.hasChanges ||= lines.length > 0;
-    // comm indents the records that only the current listing has.
+    // The `comm` program puts a tab before each record that is only in the current listing.
     const records = lines.filter((line) => line.startsWith("\t")).map((line) => parseRecord(line.slice(1)));
     for (const { inode, isRegular, links, allocatedBytes, sizeBytes } of records) {
       if (linkedInodes.has(inode)) continue;
