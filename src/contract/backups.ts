@@ -12,7 +12,10 @@ export const volumeBackupSchema = z
   .object({
     /** The repository that stores the backups. Absent if none is set yet. */
     repository: optional(text),
-    /** The time of the last backup. The next two fields hold its id and size. All are absent if there is no backup. */
+    /**
+     * The time of the last backup. `snapshot` is the ID of that backup, and `bytes` is its size. All three are absent
+     * if there is no backup.
+     */
     lastAt: optional(timestamp),
     snapshot: optional(text),
     bytes: optional(integer),

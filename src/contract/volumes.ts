@@ -1,4 +1,6 @@
-// Defines the API schemas and endpoints for volumes and networks.
+// Defines the API schemas and endpoints for volumes and networks. An endpoint's `answer` is its response schema.
+// `takes` and `sends` give the format of a request or response that is not JSON. A volume's `index` is its version
+// counter, which is used as its ETag.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text } from "./response-fields.ts";
@@ -47,7 +49,10 @@ const volumeSchema = z
     hold: optional(z.object({ reason: text, hint: text })),
     /** Set if the node in `nodes` no longer has the data, because it was deleted outside davit. */
     isMissing: optional(z.literal(true)),
-    /** Why no node can hold the second copy of the data that `x-davit.copies` requests. Absent if a node can. */
+    /**
+     * Why no node can hold the second copy of the data. The setting `x-davit.copies` requests that copy. Absent if a
+     * node can hold it.
+     */
     noCopyReason: optional(text),
     /**
      * Set if this volume holds the data that another volume had before an import or a restore. Gives the other volume's

@@ -61,6 +61,7 @@ export type BackendInput = {
   readonly shell: (node: Node) => Promise<HostCommands>;
   readonly seal: (text: string) => string;
   readonly sealSecret: Backend["sealSecret"];
+  /** Maps a certificate's name to a stable number from 0 to 1, which spreads renewals over time. */
   readonly jitterOf: (name: string) => number;
   /** True if DNS records can be set for ACME challenges. */
   readonly hasDnsHook: boolean;
@@ -195,7 +196,7 @@ function volumeCalls(input: BackendInput): VolumeCalls {
     volumeSizes: (id, names) => input.volumes.sizes(nodeOf(input, id), names),
     missingVolumes: (id, names) => input.volumes.missing(nodeOf(input, id), names),
     sourceSnapshots: (source, viaNode) => input.backups.sourceSnapshots(source, viaNode),
-    volumeSnapshots: (volume, through) => input.backups.snapshots(volume.id, through),
+    volumeSnapshots: (volume, viaNode) => input.backups.snapshots(volume.id, viaNode),
     readVolume: (id, volume) => input.volumes.read(nodeOf(input, id), volume),
     receiveVolume: (id, ...upload) => input.volumes.receive(nodeOf(input, id), ...upload),
     checkMove: (transfer) => input.transfers.checkMove(transfer),

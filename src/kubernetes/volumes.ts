@@ -8,8 +8,9 @@ import { NameAllocator, shortName } from "./names.ts";
 
 export type VolumePlan =
   /**
-   * `isTemplate`: a StatefulSet creates one claim per pod. `isShared`: it is mounted on several nodes. `isCreated`: the
-   * export creates it. `colocatedServices`: the services that must run on one node to share it.
+   * A PersistentVolumeClaim. `isTemplate`: a StatefulSet creates one claim per pod. `isShared`: the claim is mounted on
+   * several nodes. `isCreated`: the export creates the claim, so it does not have to exist already. `isPinned`: the
+   * volume is on a node's local disk. `colocatedServices`: the services that must run on one node to share the claim.
    */
   | {
       readonly kind: "claim";

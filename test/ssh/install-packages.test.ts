@@ -40,7 +40,7 @@ test("with dnf, daemon.json is written after Docker is installed, because the pa
   expect(calls).toEqual(["dnf moby-engine", "systemctl docker (configured)"]);
 });
 
-test("when a host needs only tools, the installation script leaves Docker alone and disables the distribution's haproxy unit", async () => {
+test("on a host that already has Docker, the installation script leaves Docker alone and disables the distribution's haproxy unit", async () => {
   const { calls } = await install({ with: "apt", packages: ["haproxy", "rsync"], refresh: false });
   expect(calls).toEqual(["dpkg -a", "apt-get rsync", "systemctl haproxy"]);
 });

@@ -88,8 +88,8 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
 }
 
 /**
- * Resolves the backup source in a request and lists its snapshots. They may belong to any stack, so tokens that are
- * limited to one stack are refused.
+ * Resolves the backup source in a request and lists its snapshots. The snapshots may belong to any stack, so a token
+ * that is limited to one stack is refused.
  */
 async function resolveSourceSnapshots(
   deps: ApiDependencies,

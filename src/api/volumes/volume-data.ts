@@ -66,8 +66,8 @@ export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
 }
 
 /**
- * Checks on the nodes that the move can succeed, then returns the move command. If the user named no target node and
- * the chosen node lacks disk space, another node is tried.
+ * Asks the nodes whether the move can succeed, then returns the move command. If the user named no target node and the
+ * chosen node lacks disk space, another node is tried. `unsuitableNodes` maps each rejected node to the reason.
  */
 async function prepareMoveCommand(
   backend: Backend,
@@ -101,8 +101,8 @@ async function prepareMoveCommand(
 }
 
 /**
- * Whether the target node lacks space because it holds an outdated copy of one of the volumes. The volume's standby
- * copy (its replica) does not count, because a move never deletes it.
+ * Whether the target node lacks space because it holds an outdated copy of one of the volumes. A standby copy does not
+ * count, because a move never deletes it.
  */
 function isBlockedByOldCopy(error: unknown, state: State, { volumeIds, to }: VolumeTransfer): error is DavitError {
   const volumes = volumeIds.flatMap((id) => state.volume.get(id) ?? []);

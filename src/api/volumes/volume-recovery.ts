@@ -1,5 +1,5 @@
-// Handles the API endpoints that choose which data a volume's services use: `promote` (the standby copy), `use` (the
-// outdated copy on a node) and `forget` (go on without the data).
+// Handles the API endpoints that choose which data a volume's services use. `promote` switches to the standby copy.
+// `use` switches to the outdated copy on a node. `forget` lets the services continue without the data.
 
 import type * as contract from "../../contract/volumes.ts";
 import { ifUnchanged } from "../../core/commands/if-match.ts";

@@ -20,10 +20,10 @@ import { volumeBackupView } from "./volume-backups.ts";
 const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is back";
 
 /**
- * Builds the view of a volume. The fields `replicas` and `replica` refer to per-replica volumes (one volume for each
- * replica of a service). `copy` is the standby copy of the data on another node. `replicaView` builds `copy`; despite
- * its name, that function is unrelated to service replicas. `oldOn` lists the nodes with stale data. `replaced` is set
- * if this volume preserves data that an import or restore overwrote; it names the original volume.
+ * Builds the view of a volume. A service can have a separate volume for each of its replicas. `replicas` lists the
+ * names of those volumes, and `replica` is the number of the replica that such a volume belongs to. `copy` is the
+ * standby copy of the data on another node. `oldOn` lists the nodes with outdated data. `replaced` is set if this
+ * volume preserves data that an import or restore overwrote; it names the original volume.
  */
 export function volumeView(state: State, volume: Volume): VolumeView {
   const { id, name, stack, driver, external, index, replica, originalName } = volume;
@@ -56,8 +56,10 @@ export function volumeView(state: State, volume: Volume): VolumeView {
 }
 
 /**
- * Returns the fields about the state of the volume's data. `lastUsed` says when each node's stale or conflicting data
- * was last used, and `hold` explains why tasks may not use the volume yet.
+ * Returns the fields about the state of the volume's data. `lastUsed` says when each node's outdated or conflicting
+ * data was last used. `hold` explains why tasks may not use the volume yet. `isMissing` means that the data was deleted
+ * outside davit. `volumePin` records which nodes have the data. In the stored records, "replica" means the standby
+ * copy.
  */
 function historyFields(
   state: State,
@@ -165,8 +167,9 @@ export function volumeDeletionViews(world: World): readonly VolumeDeletionView[]
 }
 
 /**
- * Lists the staging volumes (temporary volumes for incoming data) that remain after an operation has ended. One is
- * listed only if its node is down or its deletion failed; the others are being deleted right now.
+ * Lists the staging volumes (temporary volumes for incoming data) that remain after an operation has ended. Such a
+ * volume is listed only if its node is down or its deletion failed; the others are being deleted right now. `isPartial`
+ * means that the data is incomplete.
  */
 function leftoverViews({ state, presence }: World): readonly VolumeDeletionView[] {
   return (clusterOf(state).stagingLeftovers ?? []).flatMap(({ nodeId, name, sinceMs, failure }) => {

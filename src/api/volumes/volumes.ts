@@ -14,7 +14,10 @@ import { networkView, volumeDeletionViews, volumeSizes, volumeView } from "./vol
 
 const byName = (a: { readonly name: string }, b: { readonly name: string }): number => (a.name < b.name ? -1 : 1);
 
-/** Returns all volumes, sorted by name. */
+/**
+ * Returns the volumes, sorted by name. Leaves out a volume that is only a template, from which each replica of a
+ * service has received its own volume.
+ */
 export function volumeViews(state: State): readonly contract.VolumeView[] {
   return volumesWithData(state)
     .map((volume) => volumeView(state, volume))

@@ -1,5 +1,5 @@
-// Finds the volumes whose data is only on one node. The services that use them stop when that node is drained or
-// removed.
+// Finds bound volumes, which are volumes whose data is on only one node. The services that use them stop when that node
+// is drained or removed.
 
 import type { NodeView } from "../../contract/nodes.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
@@ -32,7 +32,7 @@ export async function findBoundVolumes(context: CliContext, { id, name }: NodeVi
   });
 }
 
-/** Prints the volumes that have their replica (second copy) on a node that is about to be drained or removed. */
+/** Prints the volumes whose second (standby) copy is on a node that is about to be drained or removed. */
 export async function printSecondCopies(context: CliContext, { name }: NodeView): Promise<void> {
   const client = await context.client();
   const volumes = (await client("GET /v1/volumes")).filter(({ copy }) => copy?.node === name);

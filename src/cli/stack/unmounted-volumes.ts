@@ -8,8 +8,8 @@ import type { StackSpec } from "../../core/model/service-spec.ts";
 import { type CliContext, printInfo } from "../context.ts";
 
 /**
- * Returns a function that prints each warning once. `davit deploy` calls that function twice: before it replaces any
- * tasks, and again once the new images are running.
+ * Returns a function that prints the warnings and skips those that it has already printed. `davit deploy` calls that
+ * function before it replaces any tasks, and again when the new images are running.
  */
 export function createVolumeWarner(context: CliContext, stack: StackSpec): () => Promise<void> {
   const printedWarnings = new Set<string>();

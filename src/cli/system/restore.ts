@@ -227,8 +227,8 @@ function defaultDataDir({ env }: CliContext): string {
 }
 
 /**
- * Throws if the running coordinator has connected nodes. A coordinator without connected nodes (as after an
- * installation), or an unresponsive coordinator, is stopped without asking.
+ * Throws if the running coordinator has connected nodes. Does not throw if the coordinator has none (as after an
+ * installation) or does not answer. The caller then stops the coordinator without asking.
  */
 async function throwIfNodesConnected({ env }: CliContext, { dataDir }: InstalledService): Promise<void> {
   const client = await connectTo({ kind: "socket", path: join(dataDir, "davit.sock") }, env);

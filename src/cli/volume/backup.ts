@@ -291,8 +291,8 @@ async function printRestoredSnapshot(context: CliContext, volumeId: string): Pro
 }
 
 /**
- * Waits until the requested backup, verification or restore has ended, and throws if it failed. Returns false if it
- * continues in the background (--detach or Ctrl-C).
+ * Waits until the requested backup, verification or restore has ended, and throws if it failed. Returns false if the
+ * operation continues in the background (`--detach` or Ctrl-C).
  */
 async function waitForRun(
   context: CliContext,
@@ -325,7 +325,10 @@ async function waitForRun(
   throw new DavitError("unavailable", `${failure.kind} of ${ref}: ${failure.message}`, advice);
 }
 
-/** Formats a table cell with the age of the last backup and any problem. */
+/**
+ * Formats a table cell with the age of the last backup and any problem. `obstacles` are the reasons why backups cannot
+ * work.
+ */
 export function renderBackup(backup: VolumeBackupView, nowMs: number): string {
   const { lastAt, failures = [], obstacles: [obstacle] = [], warnings: [warning] = [], run } = backup;
   const failure = failures.find((candidate) => isCurrentFailure(candidate, backup));

@@ -55,9 +55,9 @@ const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
 });
 
 /**
- * Renders the table of volumes. In the API, `copy` is the volume's replica on a second node, and `oldOn` lists the
- * nodes with stale data (outdated copies). `replaced` marks a volume that holds the data from before an import or
- * restore.
+ * Renders the table of volumes. `copy` is the volume's standby copy on a second node; this file also calls it the
+ * replica. `oldOn` lists the nodes with stale data (outdated copies). `replaced` marks a volume that holds the data
+ * from before an import or restore. `isMissing` means that the data was deleted outside davit.
  */
 function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSizeView[], nowMs: number): string {
   const rows = volumes.map(
@@ -191,9 +191,10 @@ type PruneFlags = Omit<RmFlags, "keepData"> & { readonly all: boolean; readonly 
 type PruneSelection = Readonly<Record<"unused" | "withStaleData" | "kept", readonly VolumeView[]>>;
 
 /**
- * Selects the data to prune. `kept` lists the volumes whose current data is unreachable, missing or in doubt. Their old
- * data may be the only data left, so it must not be deleted. Old data means outdated copies (`oldOn`) and data that an
- * import or a restore has replaced.
+ * Selects the data to prune. The `unused` volumes are deleted entirely. The volumes in `withStaleData` lose only their
+ * outdated copies (`oldOn`). `kept` lists the volumes whose current data is unreachable, missing or in doubt. Their old
+ * data may be the only data left, so it must not be deleted. Old data means outdated copies and data that an import or
+ * a restore has replaced.
  */
 function selectForPrune(volumes: readonly VolumeView[], all: boolean, downNodes: readonly string[]): PruneSelection {
   const candidates = volumes.filter(
@@ -358,8 +359,8 @@ function renderDeletions(deletions: readonly VolumeDeletionView[]): readonly str
 }
 
 /**
- * Waits until the matching data is deleted, except on nodes that cannot delete it now. Then it prints the deletions
- * that remain.
+ * Waits until the matching data is deleted, except on nodes that cannot delete it now. Then prints the deletions that
+ * remain. A node's `message` says why it cannot delete the data, and is empty while the deletion is in progress.
  */
 export async function waitForDeletions(
   context: CliContext,

@@ -198,9 +198,9 @@ async function printOldCopies(context: CliContext, before: readonly VolumeView[]
 
 /**
  * Waits for a volume transfer and prints its progress, then waits for the volume's services. Returns false with
- * `--detach` or after Ctrl-C. Ctrl-C stops only the waiting. Throws if the transfer fails permanently. Also throws
- * after a timeout, but the transfer then continues in the background. A service is `asleep` if it is scaled down
- * because it is idle.
+ * `--detach` or after Ctrl-C. Ctrl-C does not cancel the transfer. Throws if the transfer fails permanently. Also
+ * throws after a timeout, but the transfer then continues in the background. The progress line omits the `sleeping`
+ * services: those that are stopped, or scaled down because they are idle (`asleep`).
  */
 export async function waitForTransfer(
   context: CliContext,

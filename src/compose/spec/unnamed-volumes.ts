@@ -24,7 +24,7 @@ export class UnnamedVolumes {
 
   /**
    * Converts one anonymous volume to a mount of a named volume. `service` is the key of the service in the Compose
-   * file.
+   * file. `at` and `path` tell the warning where the entry is in that file. `target` is the path in the container.
    */
   read(
     at: SourceLocation,

@@ -49,8 +49,9 @@ export function readVolumes(context: BackupContext, root: MapNode, stack: string
 }
 
 /**
- * Reads the settings for keeping a copy of the volume on a second node, such as `{copies: 2, copy_every: 10m,
- * auto_promote: 1h}`, into the spec field `copy`.
+ * Reads the settings for keeping a standby copy of the volume on a second node, and returns them as the field `copy`.
+ * Example: `{copies: 2, copy_every: 10m, auto_promote: 1h}`. To promote the copy means to start the volume's services
+ * from it. `extension` is the volume's `x-davit` section.
  */
 function readReplication(reader: Reader, extension: MapNode | undefined, path: string): Pick<VolumeSpec, "copy"> {
   const copies = reader.number(get(extension, "copies"), `${path}.copies`, { min: 1, max: 2, whole: true }) ?? 1;

@@ -1,5 +1,5 @@
 // Reads `x-davit.backup` of a volume: the repository, the schedule, the retention, and the commands that run in a
-// container before and after a backup.
+// container before and after a backup. The backups are made with the program `restic`.
 
 import { parseRepository, REPOSITORY_FORMS } from "../../core/model/backup-repository.ts";
 import type { JobSchedule, NextRunTime } from "../../core/model/job.ts";

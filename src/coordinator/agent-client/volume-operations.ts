@@ -21,8 +21,9 @@ export type OperationOptions = {
 };
 
 /**
- * Operations reject with the agent's error code and hint, and a message that starts with the node's name. They reject
- * with `not_supported` if the agent is too old, and rethrow errors of `input`.
+ * A failed operation rejects with the agent's error code and hint, and a message that starts with the node's name. The
+ * code is `not_supported` if the agent is too old. If reading `options.input` throws, the operation rejects with that
+ * error.
  */
 export type VolumeOperations = {
   /** Runs an operation and discards its output. */

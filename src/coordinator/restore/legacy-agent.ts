@@ -14,7 +14,7 @@ import type { SshConnections } from "../host-operations.ts";
 
 /**
  * Reads the agent's state files over SSH. The file `work.json` holds the node's assignments (the tasks that it must
- * run).
+ * run). An epoch identifies one start of a coordinator. In the result, `chain` lists the epochs that the node knows.
  */
 export async function readLegacyAgentState(
   { clusterKey, handshakeLimits }: Omit<SshConnections, "links">,

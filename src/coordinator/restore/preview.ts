@@ -1,5 +1,6 @@
 // Builds the preview that the user confirms before the coordinator is restored from a backup. An `Adoption` holds the
-// changes that make the restored state match the tasks that run on the nodes. Pure.
+// changes that make the restored state match the tasks that run on the nodes. An epoch identifies one start of a
+// coordinator, and `chain` lists all epochs, oldest first. Pure.
 
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { type StateBackupVersion, parseStateBackupName } from "../../core/model/state-backup.ts";

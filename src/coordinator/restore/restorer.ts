@@ -38,9 +38,15 @@ const RESTORED_FROM_SETTING = "restored-from";
 const LEASE_WAIT_MS = 8_000;
 const QUERY_RETRY_MS = 1_000;
 
-/** Access to the database and key of a stopped coordinator. */
+/**
+ * Access to the database and key of a stopped coordinator. `replace` replaces these files with those in the folder
+ * `from`, and keeps the old ones in the folder `keepIn`. It returns true if it kept any old files.
+ */
 export type DataFiles = {
-  /** Rejects with `conflict` while a coordinator uses them. */
+  /**
+   * Opens the files. Rejects with `conflict` while a coordinator uses them. `adoptEpochs` saves the epochs that the
+   * nodes have accepted. An epoch identifies one start of a coordinator.
+   */
   readonly open: (dataDir: string) => Promise<{
     readonly store: Store;
     readonly adoptEpochs: (epochs: EpochChain) => Promise<number>;
@@ -53,7 +59,7 @@ export type RestorerInput = {
   readonly random: Random;
   readonly hasher: Hasher;
   readonly files: DataFiles;
-  /** Opens connections to the nodes, using the keys in the given state. */
+  /** Opens connections to the nodes, using the keys in the given state. `unseal` decrypts those keys. */
   readonly dial: (
     state: State,
     unseal: (sealed: string) => string,
@@ -225,7 +231,10 @@ async function queryAllNodes(
   }
 }
 
-/** Computes the changes that make the restored state match the tasks that run on the nodes. */
+/**
+ * Computes the changes that make the restored state match the tasks that run on the nodes. `holdVolumes` keeps new
+ * tasks from using any volume until the nodes have reported their data.
+ */
 function adoptionOf(
   { clock, random, hasher }: RestorerInput,
   state: State,

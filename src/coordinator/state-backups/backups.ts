@@ -1,5 +1,6 @@
 // Creates backups of the running coordinator: a consistent snapshot of its database, plus the key that decrypts it.
-// Backups are built in memory and need no free disk space.
+// Backups are built in memory and need no free disk space. Each backup records the current epoch, which is the last
+// entry of `chain`.
 
 import packageJson from "../../../package.json" with { type: "json" };
 import type { EpochChain } from "../../core/model/lease.ts";

@@ -40,7 +40,10 @@ export class StateBackupController extends Controller {
   readonly #input: StateBackupControllerInput;
   readonly #lastSent = new Map<NodeId, SentBackup>();
   readonly #lastErrors = new Map<NodeId, string>();
-  /** The newest revision that needs a backup. A coordinator start counts as a change. */
+  /**
+   * The revision of the latest change that needs a backup. It starts at the current revision, because a restart of the
+   * coordinator counts as a change.
+   */
   #requiredRevision: number;
   #sending: Promise<void> | undefined;
 

@@ -1,7 +1,8 @@
-// Activates staged data, which means that a node swaps newly copied data from a staging volume into the real volume.
-// Also checks that the source of a copy has the current data, using the history file that each node keeps for its data.
-// A `lineage` lists the generations (versions) that a volume's data has gone through. A replica is a second copy of a
-// volume's data on another node.
+// Activates staged data: a node swaps newly copied data from a staging volume into the real volume. Also checks that
+// the source of a copy has the current data, using the history file that each node keeps for its data. A `lineage`
+// lists the generations (versions) that a volume's data has gone through. A replica is a standby copy of a volume's
+// data on another node. A `volumePin` records which nodes have a volume's data, and `store` runs volume operations on a
+// node.
 
 import { replacedDataName } from "../../core/commands/volumes/replaced-data.ts";
 import { checkNotOnHold } from "../../core/facts/volume-holds.ts";

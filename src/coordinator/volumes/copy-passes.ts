@@ -1,7 +1,8 @@
-// Copies a volume into a staging volume on another node, for a move or a replica. Each pass sends the files that have
-// changed since the previous pass, and `rsync` sends only the changed parts of those files. After each pass, the source
-// node saves its file list (a "listing") under the ID of the target node's folder. The target node reports the IDs of
-// its folders (`folderIds`), so that the source node can find the listing to compare with.
+// Copies a volume into a staging volume on another node, to move the volume or to update its replica (a standby copy).
+// Each pass sends the files that have changed since the previous pass, and `rsync` sends only the changed parts of
+// those files. After each pass, the source node saves its file list (a "listing") under the ID of the target node's
+// folder. The target node reports the IDs of its folders (`folderIds`), so that the source node can find the listing to
+// compare with.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
@@ -77,8 +78,8 @@ async function rejectCopy({ operations }: CopyTransports, { from, to, names }: C
 
 /**
  * Returns the free space that the target needs for a pass. A replica needs room for all changed files, because it keeps
- * their old versions until the sync is complete. After its first pass, a move needs room only for the largest file,
- * because it replaces files one at a time.
+ * their old versions until the sync is complete. `replacesFiles` is true for a move after its first pass. Such a pass
+ * replaces files one at a time, so it needs room only for the largest file.
  */
 function neededSpace({ space, largestFileBytes }: Changes, replacesFiles: boolean): Space {
   return replacesFiles ? { bytes: largestFileBytes, inodes: 1 } : space;

@@ -1,6 +1,6 @@
-// Connects volume operations on two nodes, such as rsync and its server. Data flows directly between the nodes over SSH.
-// If that fails, it is relayed through the coordinator, which can reach every node but needs about three times the CPU
-// time.
+// Connects volume operations on two nodes, such as `rsync` and its server. Data flows directly between the nodes over
+// SSH. If that fails, the data is relayed through the coordinator, which can reach every node. Relaying needs about
+// three times as much CPU time.
 
 import { PassThrough } from "node:stream";
 import { DavitError } from "../../core/model/errors.ts";
@@ -22,7 +22,7 @@ const ERROR_GRACE_MS = 2_000;
 
 /**
  * One side of a pipe. `start` must start this side's operation by calling `VolumeOperations.stream` with the given
- * `peer` and `options`.
+ * `peer` and `options`. `peer` tells the operation how to connect to the other side.
  */
 type PipeEnd<Peer, Result> = {
   readonly node: Node;

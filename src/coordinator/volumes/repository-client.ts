@@ -1,5 +1,6 @@
-// Runs single restic operations on a node through its agent. If the repository is on another node, restic is connected
-// to an SFTP server there.
+// Runs individual restic operations on a node through its agent. If the repository is on another node (a `peer`
+// location), restic is connected to an SFTP server there. A `direct` location is one that restic opens by itself: S3,
+// or a folder on its own node.
 
 import type { BackupRepository } from "../../core/model/backup-repository.ts";
 import type { Node } from "../../core/model/records.ts";
@@ -47,8 +48,8 @@ export type RepositoryClient = {
   readonly init: (target: BackupTarget, format: number) => Promise<void>;
   readonly run: RunRestic;
   /**
-   * Returns the reason why the repository's folder is unsafe, for example that it is in memory. Only checks folders on
-   * nodes.
+   * Returns the reason why the repository's folder is unsafe for backups, for example that its files are stored only in
+   * memory. Only folders on nodes are checked.
    */
   readonly folderRisk: (target: BackupTarget) => Promise<string | undefined>;
   /** Returns the newest repository format that all these nodes can read. */

@@ -41,7 +41,8 @@ export type ResticClient = {
   readonly snapshots: (target: BackupTarget, options?: { readonly withSizes: boolean }) => Promise<readonly Snapshot[]>;
   /**
    * Restores a snapshot into a temporary staging volume for `volume`. Resolves with the snapshot's ID once the data is
-   * on disk.
+   * on disk. With `mayDeletePrevious`, the volume's current files are deleted first if the disk cannot hold both them
+   * and the snapshot.
    */
   readonly restore: (
     target: BackupTarget,
@@ -158,7 +159,8 @@ async function backUp(repository: Repository, { keep, ...request }: BackupReques
 
 /**
  * Applies the retention policy. First tags the snapshots of earlier failed backups as incomplete, so that they are not
- * retained in place of complete ones.
+ * retained in place of complete ones. `failedBackups.span` is the period in which backups have failed since the last
+ * complete snapshot.
  */
 async function removeOldBackups(
   { target, run }: Repository,

@@ -23,7 +23,10 @@ export function cleanSecrets(secrets: Secrets): Secrets {
   return Object.fromEntries(entries);
 }
 
-/** Returns the password as davit 0.2.0 passed it: with a carriage return and a byte order mark, if the secret has them. */
+/**
+ * Returns the password as davit 0.2.0 passed it to restic: any carriage return or byte order mark in the secret is
+ * kept.
+ */
 export function uncleanedPassword(secrets: Secrets): string {
   return btoa(asShellValue(atob(secrets["RESTIC_PASSWORD"] ?? "")));
 }

@@ -57,6 +57,8 @@ export class StagingCleanupController extends Controller {
 
   /**
    * Adds the staging volumes that are in use now to `#used`. Returns the names in `#used` whose operation has ended.
+   * `filledStagingNames` is like `ownedStagingNames`, but omits replicas whose last sync was complete, because they
+   * have no staging volume.
    */
   #endedNames(state: State, nodeId: NodeId): readonly string[] {
     const ownedNames = ownedStagingNames(state, nodeId);

@@ -1,6 +1,6 @@
 // Creates, verifies and restores volume backups. Each such operation (a "run") is stored in the cluster state and can
 // safely be interrupted and repeated, so it continues after a coordinator restart. A `readiness` holds either the
-// reason why a run cannot proceed, or the volume, node and repository to use.
+// reason why a run cannot proceed, or the volume, node and repository to use. A `route` is the same without the volume.
 
 import { backupHooksOf } from "../../core/commands/volumes/backup-hooks.ts";
 import {

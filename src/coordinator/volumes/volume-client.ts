@@ -42,7 +42,8 @@ export type VolumeClient = {
   readonly copy: (from: Node, to: Node, volume: Volume, isLast: boolean, signal?: AbortSignal) => Promise<void>;
   /**
    * Checks both nodes before a move, and rejects with `conflict` if the move would fail. `hasData` returns true if the
-   * target node is known to hold this cluster's data for a volume.
+   * target node is known to hold this cluster's data for a volume. The target's agent receives that answer as
+   * `isKnown`.
    */
   readonly checkMove: (
     from: Node,

@@ -1,5 +1,6 @@
 // Creates all controllers that work on the data of volumes. The controllers reach the nodes through the clients in
-// `VolumeClients`. The coordinator passes clients for real nodes, and the simulator passes fakes.
+// `VolumeClients`. The coordinator passes clients for real nodes, and the simulator passes fakes. The `store` client
+// lists a node's volumes and swaps copied data into them. The `replicas` client syncs standby copies of volumes.
 
 import { hasVolumeOperations } from "../../core/facts/volume-transfers.ts";
 import type { Node } from "../../core/model/records.ts";

@@ -13,7 +13,11 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 import type { Retry } from "../controllers/work-queue.ts";
 
 export type VolumeDeletionControllerInput = {
-  /** Resolves with false if the node had nothing to delete. Rejects if the data could not be deleted. */
+  /**
+   * Deletes a volume's data on a node. `wasUsed` is true if a task has used the volume there. If it is false, the
+   * volume is deleted only if this cluster created it. Resolves with false if the node had nothing to delete. Rejects
+   * if the data could not be deleted.
+   */
   readonly deleteOn: (nodeId: NodeId, volume: string, wasUsed: boolean) => Promise<boolean>;
 };
 

@@ -1,7 +1,10 @@
 // Keeps the coordinator's volume records consistent with the data on the nodes. Each node stores a history with its
 // copy of a volume's data, and the history shows whether that copy is current. This controller reads each node's
-// inventory (its volumes and their histories) and updates the records. It also writes changes such as moves back to the
-// histories. Tasks have to wait for this controller only if the coordinator was restored from a backup.
+// inventory (its volumes and their histories) and updates the records. A `Reading` caches one inventory, and becomes
+// invalid when the node's key from `inventoryKeys` changes. After a change such as a move, the controller also writes
+// each copy's new role, such as "primary", to its history. Tasks have to wait for this controller only if the
+// coordinator was restored from a backup. `awaitedNodes` lists the nodes that have not reported their volumes since
+// that restore.
 
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { reasonOf } from "../../core/model/errors.ts";

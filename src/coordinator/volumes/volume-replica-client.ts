@@ -26,7 +26,10 @@ export type VolumeReplicaClient = {
   readonly resume: (from: Node, volumes: readonly Volume[]) => Promise<void>;
   /** Rejects unless the staging volume matches the source at the time of the pause. */
   readonly verify: (from: Node, to: Node, volume: Volume) => Promise<void>;
-  /** Replaces the replica with the staging volume, if one exists. */
+  /**
+   * Replaces the replica with the staging volume, if one exists. `transferId` lets a retry detect that the work is
+   * already done. `replaces` is true if data that the volume already has on this node may be overwritten.
+   */
   readonly activate: (
     to: Node,
     volume: Volume,

@@ -194,7 +194,10 @@ export class VolumeReplicaController extends Controller {
     return undefined;
   }
 
-  /** Syncs the volumes to the replica's node, and returns the time of the snapshot. */
+  /**
+   * Syncs the volumes to the replica's node, and returns the time of the snapshot. `separateNames` lists the volumes
+   * whose existing data on that node must be kept, so their new copies must not share files with it.
+   */
   async #sync(from: Node, to: Node, volumes: readonly Volume[], separateNames: readonly string[]): Promise<number> {
     const { clock } = this.context;
     const { client } = this.#input;

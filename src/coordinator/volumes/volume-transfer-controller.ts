@@ -1,8 +1,9 @@
 // Transfers volume data to a target node in stages. The `copy` stage copies the data while the services are still
 // running. The `activate` stage puts the new data in place after they have stopped. If the transfer cannot continue,
-// `unlock` lets the services restart on the old node, and `end` cancels the transfer. Each stage is derived from the
-// cluster state and can safely be repeated, so a transfer continues after a coordinator restart. `client` copies data
-// between the nodes, and `store` activates the data.
+// the `unlock` stage lets the services restart on the old node, and the `end` stage cancels the transfer. Each stage is
+// derived from the cluster state and can safely be repeated, so a transfer continues after a coordinator restart. The
+// controller copies data with its `client` input, and activates the data with its `store` input. An import or a restore
+// is a transfer without a source node (`from`).
 
 import {
   endTransfer,

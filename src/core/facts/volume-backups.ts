@@ -66,7 +66,8 @@ type BackupResults = { readonly lastAt?: string; readonly verifiedAt?: string };
 
 /**
  * Whether a failure still needs attention. A failed restore changes no data, so it is reported only until the next
- * backup. If it revealed a damaged repository, it is reported until a test restore succeeds.
+ * backup. If it revealed a damaged repository, it is reported until a test restore succeeds. `lastAt` is the time of
+ * the last backup, and `verifiedAt` is the time of the last successful test restore.
  */
 export function isCurrentFailure(
   { kind, at, message }: Failure,

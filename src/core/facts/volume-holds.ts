@@ -8,15 +8,19 @@ import { uncopyableReason } from "./volume-transfers.ts";
 
 export type VolumeHold = { readonly reason: string; readonly hint: string };
 
-/** Whether nodes record the history of this volume's data, and the coordinator compares it. */
+/**
+ * Whether nodes record the history of this volume's data. The coordinator compares these histories to find the newest
+ * copy. There is no history for a volume that davit cannot copy, for the template of per-replica volumes
+ * (`perReplica`), or for a volume that keeps another volume's replaced data (`originalName`).
+ */
 export function hasHistory(volume: Volume): boolean {
   return uncopyableReason(volume) === undefined && volume.perReplica !== true && volume.originalName === undefined;
 }
 
 /**
  * Returns the names of the hosts that may hold the only copy of a volume's data. This applies only if the volume has no
- * recorded data on any node. These hosts joined after the backup from which the coordinator was restored, so the volume
- * may have existed on them without the coordinator knowing.
+ * recorded data on any node. `isUnknown` marks the hosts that joined after the backup from which the coordinator was
+ * restored. The volume may have existed on them without the coordinator knowing.
  */
 export function unknownHostsWithData(state: State, { id }: Volume): readonly string[] {
   const [cluster] = state.cluster.values();

@@ -6,7 +6,10 @@ export const STATE_BACKUPS_FOLDER = "coordinator";
 /** The number of state backups kept on each node. */
 export const STATE_BACKUP_LIMIT = 3;
 
-/** The coordinator's epoch and revision at which a state backup was taken. */
+/**
+ * Identifies when a state backup was taken. `epoch` is the sequence number of the coordinator run. `revision` is the
+ * last revision of the state that the backup contains.
+ */
 export type StateBackupVersion = { readonly epoch: number; readonly revision: number };
 
 /** The unencrypted header of a state backup. */

@@ -46,8 +46,8 @@ export type BackupRun = {
    */
   readonly mayDeletePrevious?: true;
   /**
-   * For a backup: the user has confirmed the backup although the volume is new or empty. The new snapshots may cause
-   * the retention policy to delete the existing backups.
+   * For a backup: the user has confirmed that it should run although the volume is new or empty. This needs
+   * confirmation because new snapshots may cause the retention policy to delete the existing backups.
    */
   readonly isForced?: true;
   /** The number of failed attempts. `message` is the last error, or the reason for waiting. */
@@ -76,7 +76,7 @@ export type FailedBackups = {
   readonly lastGood?: string | undefined;
   /** The period in which backups have failed since that snapshot. */
   readonly span?: TimeSpan | undefined;
-  /** The IDs of earlier incomplete snapshots. */
+  /** The IDs of incomplete snapshots from before `lastGood` that are not yet tagged as incomplete in the repository. */
   readonly untaggedSnapshotIds: readonly string[];
 };
 

@@ -57,7 +57,10 @@ export type DataConflict = {
   readonly lineages: readonly Lineage[];
 };
 
-/** A host that has not reported its volumes since the coordinator was restored. */
+/**
+ * A host that has not reported its volumes since the coordinator was restored from a backup. `name` is its node name,
+ * and `host` is its address.
+ */
 export type UncheckedHost = {
   readonly name: string;
   readonly host: string;

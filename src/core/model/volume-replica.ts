@@ -1,5 +1,5 @@
-// Defines the record of a volume replica, which holds the data of volumes on a second node, and its default sync
-// interval. Data only.
+// Defines the record of a volume replica and the default interval between its syncs. A volume replica is a standby copy
+// of one or more volumes on a second node. Data only.
 
 import type { DataHistory } from "./data-history.ts";
 import type { NodeId, VolumeId, WallMs } from "./ids.ts";

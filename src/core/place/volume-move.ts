@@ -9,9 +9,9 @@ import { explain, place } from "./place.ts";
 import { placementRequest, volumeNames } from "./placement-request.ts";
 
 /**
- * Returns the best target node for volumes that leave `from`, or the reason why there is none. Nodes are ranked as for
- * a new task of the first service that mounts the volumes. All other services that mount them must be able to run there
- * too.
+ * Returns the best target node for volumes that leave the node `from`, or the reason why there is none. Nodes are
+ * ranked as for a new task of the first service that mounts the volumes. All other services that mount them must be
+ * able to run there too. The caller can exclude a node by returning a reason from `exclusionOf`.
  */
 export function bestNodeFor(
   world: World,
@@ -32,6 +32,7 @@ export function bestNodeFor(
 
 /**
  * Returns all nodes, ranked for a service that mounts the volumes. The ranking ignores where the volumes' data is now.
+ * A volume's `replica` field is set if the volume belongs to one replica (slot) of a service.
  */
 function nodesByRank(world: World, nowMs: number, volumeIds: readonly VolumeId[]): readonly Node[] {
   const state = copyState(world.state);

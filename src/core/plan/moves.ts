@@ -1,6 +1,6 @@
-// Decides which tasks must move to another node without a new version, tracks the moves that users requested, and
-// limits moves to the service's update parallelism. Also lists the tasks that a host waits for when it shuts down.
-// Pure.
+// Decides which tasks must change nodes although their service was not updated, as in a drain. Tracks the moves that
+// users requested, and limits moves to the service's update parallelism. Also lists the tasks that a host waits for
+// when it shuts down. Pure.
 
 import { isLost } from "../facts/nodes.ts";
 import { parallelismOf } from "../facts/rollouts.ts";

@@ -1,5 +1,6 @@
-// Finds the problems of a volume: data on a removed node, and failures of moves, replica syncs, backups and
-// deletions. Pure.
+// Finds the problems of a volume: data on a removed node, and failures of moves, replica syncs, backups and deletions.
+// A replica is the volume's standby copy on a second node. In a `VolumeView`, `copy` is that replica, and `oldOn` lists
+// the nodes that have outdated copies. Pure.
 
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";

@@ -70,7 +70,10 @@ export type VerifyResult = { readonly files: number; readonly bytes: number };
 /** A retention policy, such as `{ daily: 7 }`. */
 export type Retention = Readonly<Record<string, number>>;
 
-/** The operations on a repository. Each opens it once, because a connection to another node can be used only once. */
+/**
+ * The operations on a repository. Each operation opens the repository only one time, because a connection to another
+ * node cannot be reused.
+ */
 export type ResticOperations = {
   /** Creates the repository with this format version, unless it exists. */
   initRepository: { input: { readonly format: number }; result: null };
@@ -108,7 +111,10 @@ export type BackupFolderRequest = { readonly path: string; readonly volume: stri
 /** `risk` is the reason why the folder is unsafe for backups, for example that it is in memory. */
 export type BackupFolderResponse = { readonly risk?: string };
 
-/** The two files of an empty repository, in Base64. Both are encrypted. */
+/**
+ * The two files of an empty repository. `config` and `key` are their encrypted contents, in Base64. `keyName` is the
+ * name of the key file.
+ */
 export type EmptyRepository = { readonly config: string; readonly keyName: string; readonly key: string };
 
 export type BackupOperations = {

@@ -27,7 +27,10 @@ export type ListVolumesResponse = { readonly volumes: readonly StoredVolume[] };
  */
 export type RoleAssignment =
   | { readonly role: "primary"; readonly lineage?: Lineage }
-  /** Only for a replica that has no history, because davit 0.2.0 made it. */
+  /**
+   * Used only for a replica that has no history because davit 0.2.0 made it. `lineage` is the version of the data.
+   * `dataId` identifies the primary data that the replica was copied from.
+   */
   | { readonly role: "replica"; readonly lineage: Lineage; readonly dataId: string }
   | { readonly role: "stale"; readonly supersededBy: NonNullable<DataHistory["supersededBy"]> };
 

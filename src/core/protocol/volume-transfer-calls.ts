@@ -16,7 +16,10 @@ export type CopyNames = { readonly volume: string; readonly staging: string };
  */
 export type PassOptions = { readonly isFinal?: boolean };
 
-/** With `isReplica`, the staging volume starts as hard links to the volume of the same name on the target node. */
+/**
+ * `isReplica` means that the copy is for a replica (a standby copy). The staging volume then starts with hard links to
+ * the files that the volume already has on the target node.
+ */
 type CopyTarget = CopyNames & PassOptions & { readonly isReplica: boolean };
 
 /** The data that the target node already has. */
@@ -83,7 +86,8 @@ export type TransferOperations = {
   /** Rejects with `conflict` if the volume cannot leave this node. Returns its size. */
   checkMoveSource: { request: { readonly volume: string }; result: Space };
   /**
-   * Rejects with `conflict` if the volumes cannot move to this node. `isKnown` means that data of the volume on this node
+   * Rejects with `conflict` if the volumes cannot move to this node. `isKnown` is true if the coordinator's records
+   * list this node as having current or outdated data of the volume. Data under the volume's name on this node then
    * belongs to the cluster.
    */
   checkMoveTarget: {

@@ -24,7 +24,7 @@ import type { FoundTask } from "./reports.ts";
 export const ADOPTION_REASON = "found on the nodes when the coordinator was restored";
 
 export type ServiceTasks = {
-  /** Tasks that are missing from the backup, or have another template there. */
+  /** The tasks that are missing from the backup, or whose template differs from the one in the backup. */
   readonly newerTasks: readonly FoundTask[];
   readonly allTasks: readonly FoundTask[];
 };

@@ -41,7 +41,11 @@ function volumeNamed(draft: AdoptionDraft, name: string): Volume | undefined {
   return [...draft.state.volume.values()].find((volume) => volume.name === name);
 }
 
-/** Creates a volume record. For a per-replica volume, it also creates the declared volume if that is missing. */
+/**
+ * Creates a volume record. A per-replica volume belongs to one replica of a service: for example, `data.2` is the
+ * instance of the declared volume `data` for slot 2. If the declared volume has no record, this function creates that
+ * record too.
+ */
 function newVolume(draft: AdoptionDraft, service: Service, assignment: VolumeAssignment, slot: number): Volume {
   const { name, driver, driverOpts, labels, external } = assignment;
   const { stack } = service;
@@ -69,7 +73,8 @@ function newVolume(draft: AdoptionDraft, service: Service, assignment: VolumeAss
 }
 
 /**
- * Pins a volume to `nodesInUse`, the nodes whose tasks use it now. `isPerNode` means that each node has its own data.
+ * Pins a volume to `nodesInUse`, the nodes whose tasks use it now. The pin is the record of which nodes hold the
+ * volume's data. `isPerNode` means that each node has its own data.
  */
 function pinVolume(draft: AdoptionDraft, volume: Volume, nodesInUse: ReadonlySet<NodeId>, isPerNode: boolean): void {
   const existing = draft.state.volumePin.get(volume.id);

@@ -1,6 +1,7 @@
 // Puts all volumes on hold after the coordinator is restored from a backup, because any volume may have moved since the
-// backup. No new task may use a volume until the nodes have reported their data. Also cancels the volume operations
-// that were in progress at the time of the backup. Pure.
+// backup. No new task may use a volume until the nodes in `awaitedNodes` have reported their data. `uncheckedHosts`
+// lists the hosts that joined after the backup was made. This file also cancels the volume operations that were in
+// progress at the time of the backup. Pure.
 
 import { clusterOf } from "../facts/nodes.ts";
 import type { Change } from "../model/records.ts";

@@ -5,8 +5,8 @@ import type { EpochChain } from "../model/lease.ts";
 import type { State } from "../model/world.ts";
 
 /**
- * The coordinator's data, from a directory or a backup. `chain` lists its epochs, one per coordinator start, oldest
- * first.
+ * The coordinator's data, from a directory or a backup. Each start of the coordinator begins a new epoch. `chain` lists
+ * the epochs, oldest first.
  */
 export type ClusterData = { readonly state: State; readonly chain: EpochChain; readonly revision: number };
 

@@ -1,6 +1,7 @@
 // Reconstructs a service's original container specification from the assignments of its tasks. In an assignment,
-// placeholders such as {{.Task.Slot}} and per-replica volume names are already resolved. They must be restored, or a
-// new task in another slot would get this task's values. Pure.
+// placeholders such as `{{.Task.Slot}}` are already filled in, and the name of a per-replica volume ends with the
+// task's slot number. This file undoes both. Otherwise a new task in another slot would get the values of an existing
+// task. Pure.
 
 import { mountedName } from "../facts/per-replica-volumes.ts";
 import type { ContainerSpec, Mount, VolumeMount } from "../model/service-spec.ts";

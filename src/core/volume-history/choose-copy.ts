@@ -27,8 +27,9 @@ export function reportedLineages(copies: readonly DataCopy[]): readonly Lineage[
 }
 
 /**
- * Checks a pin that is known to be up to date. A pin without a lineage (list of generations) is new, or was written by
- * davit 0.2.0. The pinned data then counts as current regardless of the histories, because 0.2.0 does not update them.
+ * Checks the reported copies for conflicts with a pin that is known to be up to date. A pin without a lineage (list of
+ * generations) is new, or was written by davit 0.2.0. The pinned data then counts as current regardless of the
+ * histories, because 0.2.0 does not update them. A generation is "known" if the pin's lineage includes it.
  */
 export function confirmPin(
   { nodeIds: [nodeId], staleNodeIds = [], lineage }: VolumePin,

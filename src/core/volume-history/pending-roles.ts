@@ -1,6 +1,7 @@
 // Each copy of a volume has a history file on its node, with the copy's role: primary, replica or stale. This file
 // finds the roles that nodes still have to record. After a move, for example, the copy on the source node must become
-// stale. Pure.
+// stale. A volume with `isMounted` gets no role, because its data is mounted from somewhere else, for example by a
+// volume driver. Pure.
 
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { isMountedGlobally } from "../commands/volumes/volume-users.ts";

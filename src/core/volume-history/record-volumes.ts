@@ -12,7 +12,10 @@ import type { StoredVolume } from "../protocol/volume-store-calls.ts";
 import { isAbsent } from "./inventory.ts";
 import type { Review } from "./review-volume.ts";
 
-/** Matches the name of a per-replica volume, such as `shop_data.2`. */
+/**
+ * Matches the name of a per-replica volume, which belongs to one replica of a service. In `shop_data.2`, `shop_data` is
+ * the declared volume (the template), and 2 is the replica's slot.
+ */
 const PER_REPLICA_NAME = /^(.+)\.([1-9]\d*)$/;
 
 function isReplacedData({ name, history }: StoredVolume): boolean {
@@ -20,8 +23,9 @@ function isReplacedData({ name, history }: StoredVolume): boolean {
 }
 
 /**
- * Records the volumes on these nodes that belong to this cluster but have no record. They have no stack until a
- * deployment declares them.
+ * Records the volumes on these nodes that belong to this cluster but have no record. They have no stack (`isUnclaimed`)
+ * until a deployment declares them. A volume is skipped if its data is mounted from somewhere else (`isMounted`), for
+ * example by a volume driver.
  */
 export function recordUnknownVolumes(review: Review, nodes: readonly Node[]): readonly Volume[] {
   const { state, inventories, changeSet, nowMs, newId } = review;

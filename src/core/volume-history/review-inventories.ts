@@ -58,7 +58,10 @@ function isHost({ name, address }: Node, host: UncheckedHost): boolean {
   return name === host.name || address.host === host.host;
 }
 
-/** Returns the names of the replica's volumes that its node no longer has. */
+/**
+ * Returns the names of the volumes that are gone from a replica (a standby copy on a second node). `hasEmptyVolumes`
+ * means that the replica was synced by a davit version that also copies empty volumes.
+ */
 export function lostReplicaVolumes(
   state: State,
   { volumeIds, hasEmptyVolumes }: VolumeReplica,

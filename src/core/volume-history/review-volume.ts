@@ -29,7 +29,11 @@ export type Review = {
   readonly unknownNodes: readonly string[];
 };
 
-/** `isAfterRestore` means that the pin may be out of date, and that every node has answered or is confirmed dead. */
+/**
+ * Updates the pin of one volume. `isAfterRestore` means that the pin may be out of date, and that every node has
+ * answered or is confirmed dead. The volume is skipped during a transfer, or if its data is mounted from somewhere else
+ * (`isMounted`), for example by a volume driver.
+ */
 export function reviewVolume(review: Review, volume: Volume, isAfterRestore: boolean): void {
   const { state, inventories, changeSet } = review;
   const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
@@ -143,8 +147,9 @@ function applyChoice(
 }
 
 /**
- * Finds the node that has a replica of the current data, and writes it to the replica's record. Deletes the record if
- * it is no longer valid.
+ * Finds the node that has a replica (standby copy) of the current data, and writes that node to the replica's record.
+ * Deletes the record if it is no longer valid. `hasEmptyVolumes` means that the replica was synced by a davit version
+ * that also copies empty volumes.
  */
 function relocateReplica(
   { state, inventories, changeSet }: Review,

@@ -43,7 +43,7 @@ test("the proxy reloads to add a TCP frontend for the first SNI route, but does 
 });
 
 describe("ingress changes without a reload", () => {
-  test("the proxy starts with the first route and stops when the last route is removed", async () => {
+  test("the proxy is started when the first route is added, and stopped when the last route is removed", async () => {
     const part = newController();
     await part.apply(view({}));
     expect(proxy.workers.size).toBe(0);

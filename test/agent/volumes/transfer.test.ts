@@ -317,7 +317,7 @@ describe("an import", () => {
   });
 });
 
-test("a separate volume replica shares no files with the data that is already on its node", async () => {
+test("a replica sync creates no hard links to existing data on the target node if that data must be kept", async () => {
   await sync();
   activateReplica();
   expect(await replicas.sync(from.node, to.node, VOLUME, false, true)).toBe(true);

@@ -88,7 +88,11 @@ async function overRelay<Result>(
   }
 }
 
-/** Waits for the peer, then runs a program whose standard input and output are connected to the peer. */
+/**
+ * Runs a program whose standard input and output are connected to the peer. On a direct connection, it first waits for
+ * the peer. It then sends `PROGRESS_BYTE` to the coordinator twice: when the key is authorized, and when the peer has
+ * connected.
+ */
 export async function servePeer(
   context: OperationContext,
   listener: PeerListener,

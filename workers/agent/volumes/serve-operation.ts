@@ -13,7 +13,11 @@ import { observePrograms, writeWithBackpressure } from "./program.ts";
 
 const FRAME_BYTES = 256 * 1024;
 
-/** Runs until the operation ends. Throws `not_found` before the upgrade if the operation is unknown. */
+/**
+ * Runs until the operation ends. Throws `not_found` before the HTTP upgrade if the operation is unknown. The
+ * operation's programs run with a low priority unless the request has `isFinal`. That field marks the last pass of a
+ * copy, which a service is waiting for.
+ */
 export async function serveVolumeOperation(
   host: VolumeHost,
   name: string,

@@ -1,4 +1,6 @@
-// Replicates a volume to a second node with shell scripts, if one of the two agents is from davit 0.2.0.
+// Replicates a volume to a second node with shell scripts. Used when one of the two nodes runs the agent of davit
+// 0.2.0. `stream` runs a command on one node, and `pipe` connects commands on two nodes. `isPaused` is true if the
+// volume's containers are paused during a sync.
 
 import type { VolumeId } from "../../../core/model/ids.ts";
 import type { Node, Volume } from "../../../core/model/records.ts";

@@ -157,8 +157,8 @@ docker pause $ids >/dev/null`,
 }
 
 /**
- * Unpauses the containers. Fails if one of them is no longer paused but running, because it may have written data
- * before the copy finished.
+ * Unpauses the containers. Fails if a container that uses these volumes is already running, because it may have written
+ * data before the copy finished.
  */
 export function resumeArgv(workDir: string, volumes: readonly string[]): readonly string[] {
   return volumeScript(

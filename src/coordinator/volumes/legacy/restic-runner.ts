@@ -32,7 +32,7 @@ import {
 /** Result files are numbered modulo this value. Far fewer files exist at any one time. */
 const MAX_RESULT_FILES = 100;
 
-/** Runs a restic script and returns its result file. */
+/** Runs a restic script and returns the contents of its result file. `argvOf` builds the script's command. */
 type RunScript = (target: BackupTarget, argvOf: (location: ResticTarget) => readonly string[]) => Promise<string>;
 
 export function createLegacyRestic({

@@ -21,8 +21,8 @@ export type ResticTarget = {
   /** The host name that restic records in its locks. It is unique, even if hosts share a real host name. */
   readonly lockName: string;
   /**
-   * The host name that restic records in snapshots. It stays the same when the volume moves, so that the next backup is
-   * still incremental.
+   * The value for restic's `--host` option, which restic records in snapshots. It stays the same when the volume moves,
+   * so that the next backup is still incremental.
    */
   readonly label: string;
   /** The path of the file on the host to which the script writes its result. */

@@ -139,7 +139,10 @@ fi`;
 export type SwapOptions = {
   readonly incoming: string;
   readonly volume: string;
-  /** Lets a retry detect that an earlier run has already completed. */
+  /**
+   * Identifies this transfer of data. The script saves the ID next to the data, so that a retry can detect that an
+   * earlier run has already completed.
+   */
   readonly transferId: string;
   /**
    * True if existing data of the volume on this node may be overwritten. Otherwise, such data is treated as unrelated

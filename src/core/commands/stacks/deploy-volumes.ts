@@ -78,8 +78,9 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
 }
 
 /**
- * Sets the owning stack of a per-replica volume that has none yet (`isUnclaimed`). The second argument is the
- * definition from which the volume was created, and its stack becomes the owner.
+ * Sets the owning stack of a per-replica volume, which belongs to one instance of a service. Does so only if the volume
+ * has no owner yet (`isUnclaimed`). The second argument is the definition from which the volume was created, and its
+ * stack becomes the owner.
  */
 function withOwnerStack(volume: Volume, { stack }: VolumeSpec): Volume {
   const { isUnclaimed, ...rest } = volume;

@@ -6,7 +6,10 @@ import type { BackupHooks } from "../../protocol/backup-calls.ts";
 import { ownerOf } from "./volume-settings.ts";
 import { mountsVolume } from "./volume-users.ts";
 
-/** The commands come from one stack's Compose file, so they never run in a container of another stack. */
+/**
+ * The commands come from one stack's Compose file, so they never run in a container of another stack. If no stack owns
+ * the volume, `settingsStack` names the stack that manages its backup settings.
+ */
 export function backupHooksOf(state: State, volume: Volume): BackupHooks {
   const { service, before, after } = volume.backup ?? {};
   if (service !== undefined) return { services: [service], before, after };

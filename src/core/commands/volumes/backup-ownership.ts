@@ -13,7 +13,7 @@ import { type CommandOutcome, unchanged } from "../command.ts";
 
 /**
  * Returns the repositories that a volume owns. Records from davit 0.2.0 have no such list. In that case the volume owns
- * the repository of its last backup.
+ * the repository of its last backup. `usedSettings` holds the settings of that backup.
  */
 function ownRepositoriesOf({ ownRepositories, usedSettings }: VolumeBackup): readonly string[] {
   return ownRepositories ?? (usedSettings === undefined ? [] : [usedSettings.repository]);
@@ -56,7 +56,11 @@ export function claimRepository(
   };
 }
 
-/** Returns why a backup must wait for the user's decision, given the complete snapshots in its repository. */
+/**
+ * Returns an error message if the repository has "foreign" backups, which come from an earlier volume with the same
+ * name. A new backup must then wait for the user's decision. `snapshots` lists the complete snapshots in the
+ * repository.
+ */
 export function foreignBackupsRefusal(
   record: VolumeBackup,
   { volume, repository }: { readonly volume: string; readonly repository: string },
@@ -80,8 +84,9 @@ export function disownRepositories(state: State, id: VolumeId): readonly Change[
 }
 
 /**
- * Returns the changes to the backup records after a transfer of volume data has completed. If the transfer restored one
- * of the volume's backups, the volume now owns that backup's repository.
+ * Returns the changes to the backup records after a transfer of volume data has completed. A move (a transfer with a
+ * source node, `from`) changes nothing. If the transfer restored one of the volume's backups, the volume now owns that
+ * backup's repository.
  */
 export function backupChangesAfter(state: State, { id, volumeIds, from }: VolumeTransfer): readonly Change[] {
   if (from !== undefined) return [];

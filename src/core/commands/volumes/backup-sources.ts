@@ -49,7 +49,10 @@ function knownSettings(state: State, name: string): readonly BackupSourceInput[]
   return [state.volumeBackup.get(volume.id)?.usedSettings, volume.backup].filter((settings) => settings !== undefined);
 }
 
-/** Returns the record for a volume that is restored before its stack is deployed. */
+/**
+ * Returns the record for a volume that is restored before its stack is deployed. The volume is "unclaimed" because no
+ * stack owns it yet.
+ */
 export function unclaimedVolume(name: string, id: Volume["id"], nowMs: number): Omit<Volume, "index"> {
   if (!VOLUME_NAME.test(name)) throw new DavitError("invalid_input", `cannot restore ${name}: it is not a volume name`);
   if (/\.\d+$/.test(name))

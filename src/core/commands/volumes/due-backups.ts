@@ -33,7 +33,8 @@ export type DueBackupsInput = {
 
 /**
  * Returns the next due time, or 0 if a schedule has not been evaluated yet. Due times in the past are ignored, because
- * those runs cannot start until the volume's active run has finished.
+ * those runs cannot start until the volume's active run has finished. A volume with `perReplica` is skipped. It has no
+ * data, and is only the template for the volumes of a service's replicas.
  */
 export function nextDueMs({ volume, volumeBackup }: State, nowMs: number): number {
   let nextMs = Infinity;

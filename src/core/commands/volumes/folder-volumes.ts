@@ -9,7 +9,10 @@ import type { ServiceSpec, StackSpec, VolumeSpec } from "../../model/service-spe
 import type { State } from "../../model/world.ts";
 import { mountedConfigs } from "../../assignments/assignments.ts";
 
-/** Assigns each folder its existing volume, or a new volume with an unused name. */
+/**
+ * Assigns each folder its existing volume, or a new volume with an unused name. `isDevice` means that the Compose file
+ * declares a volume with the folder as its `device` option.
+ */
 export function resolveFolderVolumes(state: State, spec: StackSpec, hash: (text: string) => string): StackSpec {
   const folderVolumes = [...state.volume.values()].filter(
     ({ stack, folder }) => stack === spec.name && folder !== undefined,

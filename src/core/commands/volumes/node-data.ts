@@ -30,8 +30,8 @@ export function volumesOnlyOn(state: State, id: NodeId): readonly Volume[] {
 
 /**
  * Whether only this node has the volume's data. Being pinned to the node is not enough: the volume must have been
- * created there. That is not required of external volumes and of volumes that were moved or reassigned to the node,
- * because their data may already have been there.
+ * created there. That is not required of external volumes, or of volumes that were moved or reassigned to the node
+ * (`hasReplacedData`), because their data may already have been there.
  */
 function isOnlyOn(
   state: State,
@@ -50,7 +50,7 @@ function isOnlyOn(
  */
 export function nodeRemovalChanges(state: State, node: Node, removal: NodeRemoval, nowMs: number): readonly Change[] {
   const pins = [...state.volumePin.values()].flatMap((pin) => removeNodeFromPin(state, pin, node.id, removal.deleted));
-  // Drop pending deletions on this node, unless the data is known to exist there.
+  // Drop pending deletions on this node, unless the data is known to exist there (`wasUsed`).
   const deletions = [...state.volumeDeletion.values()].flatMap((deletion) =>
     removeNodeFromDeletion(deletion, node.id, ({ wasUsed }) => wasUsed === true && !removal.deleted.has(deletion.id)),
   );

@@ -94,7 +94,10 @@ export function autoPromote(
   };
 }
 
-/** `copy.promoteMs` is the largest replication lag that a volume's settings allow for an automatic promotion. */
+/**
+ * Whether the replica should be promoted automatically now. The volume setting `copy.promoteMs` is the largest
+ * replication lag at which that is allowed.
+ */
 export function shouldAutoPromote(world: World, replica: VolumeReplica, nowMs: number): boolean {
   const { state, failoverSuspended } = world;
   const maxLagsMs = replica.volumeIds.flatMap((id) => state.volume.get(id)?.copy?.promoteMs ?? []);

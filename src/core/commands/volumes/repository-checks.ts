@@ -25,7 +25,7 @@ const NO_REPOSITORY_PATTERN =
 
 /**
  * Returns a key that changes whenever an input of the check changes. Returns undefined if the volume has no backup
- * settings.
+ * settings, or if it is only the template for the volumes of a service's replicas (`perReplica`).
  */
 export function repositoryCheckKey(state: State, volume: Volume): string | undefined {
   if (volume.backup === undefined || volume.perReplica === true) return undefined;

@@ -118,7 +118,11 @@ export function restoreNewVolume(input: RestoreInput & { readonly source: Backup
   };
 }
 
-/** Requests a restore. Throws `in_use` if the volume would move away from a node on which a task still uses it. */
+/**
+ * Requests a restore. Throws `in_use` if the volume would move away from a node on which a task still uses it.
+ * `deletePrevious` allows the restore to delete the volume's current data if the node has no space for both the current
+ * and the restored data.
+ */
 export function restoreVolume(input: RestoreInput): Command<Volume> {
   return (state, context) => {
     const { ref, snapshot, source, node: nodeRef, worldOf } = input;
@@ -348,8 +352,8 @@ export function recordRestoreStaged(
 
 /**
  * Records that an import deleted the volume's data and then failed. Data that tasks write from now on is unrelated to
- * the existing backups. The volume therefore gives up its backup repositories, so that new backups cannot displace the
- * existing ones.
+ * the existing backups. The volume therefore stops owning its backup repositories. A backup writes only to a repository
+ * that the volume owns, so new backups cannot displace the existing ones.
  */
 export function recordEmptiedVolume(volume: Volume): Update {
   return (state) => {

@@ -19,12 +19,16 @@ import { putPin } from "./node-data.ts";
 import { FIRST_PROTOCOL_WITH_COMMANDS } from "./volume-deletions.ts";
 import { MAX_FAILED_TRIES, volumeGroupOf } from "./volume-transfers.ts";
 
-/** Returns the changes that make the replica records match the volumes' replica settings (`copy`). */
+/**
+ * Returns the changes that make the replica records match the volumes' replica settings (`copy`). The flag `perReplica`
+ * refers to a service's replicas, not to standby copies. It marks a template volume, which has no data. A volume's pin
+ * is the record of which nodes hold its data.
+ */
 export function planVolumeReplicas(world: World, nowMs: number): readonly Change[] {
   const { state } = world;
   const changes: Change[] = [];
   const replicatedVolumes = [...state.volume.values()].filter(
-    ({ copy: replica, perReplica }) => replica !== undefined && perReplica !== true,
+    ({ copy: copySettings, perReplica: isTemplate }) => copySettings !== undefined && isTemplate !== true,
   );
   for (const replica of state.volumeReplica.values())
     if (!replicatedVolumes.some(({ id }) => replica.volumeIds.includes(id)))
@@ -137,8 +141,9 @@ export type ReplicaAction =
   | { readonly kind: "copy"; readonly from: NodeId };
 
 /**
- * Returns the next action for a replica. A replica without `hasEmptyVolumes` was made by davit 0.2.0, which skipped
- * empty volumes. Such a replica is synced immediately.
+ * Returns the next action for a replica. `isAbandoned` means that a user has abandoned the primary data, so the replica
+ * is no longer synced. `hasEmptyVolumes` does not mean that a volume is empty. It means that the last sync did not skip
+ * empty volumes, as davit 0.2.0 did. A replica without this flag is synced immediately.
  */
 export function nextReplicaAction({ state, presence }: World, replica: VolumeReplica, nowMs: number): ReplicaAction {
   const canRunCommands = (id: NodeId): boolean =>
@@ -185,7 +190,10 @@ function updateReplica(
   };
 }
 
-/** Records that all changes up to `atMs` are staged on the replica's node. */
+/**
+ * Records that all changes up to `atMs` are staged on the replica's node. `histories` are the records that identify
+ * each source volume's data at that time.
+ */
 export function recordReplicaStaged(replica: VolumeReplica, atMs: number, histories?: readonly DataHistory[]): Update {
   const historiesField = histories === undefined ? {} : { stagedHistories: histories };
   return updateReplica(replica, ({ stagedHistories: _previous, ...existing }) => ({

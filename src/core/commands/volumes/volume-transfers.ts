@@ -1,6 +1,7 @@
 // Defines the commands that transfer volume data to a node: moves from another node, and imports from a user. A
-// transfer is a stored record, so it survives a coordinator restart. Its flag `isLocked` keeps the volumes' services
-// stopped. `VolumeTransferController` copies the data. A volume's pin is the record of which nodes hold its data. Pure.
+// transfer is a stored record, so it survives a coordinator restart. A transfer without `from` is an import. The flag
+// `isLocked` keeps the volumes' services stopped. `VolumeTransferController` copies the data. A volume's pin is the
+// record of which nodes hold its data. Pure.
 
 import { checkNotOnHold } from "../../facts/volume-holds.ts";
 import { OLD_COPY_REASON, staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";

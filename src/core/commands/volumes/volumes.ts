@@ -261,9 +261,9 @@ export function switchData(
         ? { op: "put", kind: "volumeReplica", record: { ...replica, isAbandoned: true } }
         : { op: "delete", kind: "volumeReplica", id: replica.id },
     );
-  // Unless the data is known to exist, the volume gives up its backup repositories. This applies even if the volume
-  // stays on the same node. Its data may have been deleted there, and davit notices that only when it next lists the
-  // node's volumes.
+  // Unless the data is known to exist, the volume stops owning its backup repositories, so that new backups cannot
+  // displace the existing ones. This applies even if the volume stays on the same node. Its data may have been deleted
+  // there, and davit notices that only when it next lists the node's volumes.
   const backupChanges = exists ? clearBackupRefusal(state, volume.id) : disownRepositories(state, volume.id);
   for (const change of backupChanges) changeSet.change(change);
   stopTasksOnOtherNodes(state, changeSet, volume, to, nowMs);

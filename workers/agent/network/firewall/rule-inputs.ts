@@ -14,8 +14,8 @@ export const CLUSTER_LINKS = `{ "lo", "${BRIDGE}", "${MESH_LINK}", "${TUNNEL_LIN
 /** Information from the host that the network view does not contain. */
 export type HostFacts = {
   /**
-   * The IPv4 address from which each node sends outside the mesh, by node id. A node whose host name did not resolve
-   * has no entry.
+   * Each node's IPv4 address on the hosts' own network (not its mesh address), by node ID. A node whose host name did
+   * not resolve has no entry.
    */
   readonly endpoints: ReadonlyMap<string, string>;
 };

@@ -8,7 +8,7 @@ export type RunOptions = {
   readonly cwd?: string;
   /** Aborting it kills the program, and the call rejects. */
   readonly signal?: AbortSignal;
-  /** Only this much of the end of the standard output is kept. */
+  /** The maximum number of characters to keep from the end of the standard output. */
   readonly maxOutputChars?: number;
   readonly onErrorLine?: (line: string) => void;
 };
@@ -24,7 +24,7 @@ export type BackupHost = VolumeHost & { readonly run: typeof runCaptured };
  */
 const MAX_OUTPUT_CHARS = 16 * 1024 * 1024;
 
-/** Runs a program to its end and returns its output. The exit code is 127 if it is missing. */
+/** Runs a program until it exits, and returns its output. The exit code is 127 if the program is missing. */
 export async function runCaptured(argv: readonly string[], options: RunOptions = {}): Promise<RunResult> {
   const { onErrorLine, maxOutputChars = MAX_OUTPUT_CHARS, ...rest } = options;
   const decoder = new TextDecoder();

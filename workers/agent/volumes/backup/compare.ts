@@ -68,7 +68,9 @@ function identityOf({ path }: WalkedEntry, fingerprint: string): string {
   return `${fingerprint}/${posix.basename(path)}`;
 }
 
-/** Returns the file's type, with its checksum or the target of its link. */
+/**
+ * Returns a file's fingerprint: its type, followed by the checksum of a regular file or the target of a symbolic link.
+ */
 async function fingerprintOf(path: Buffer, signal: AbortSignal): Promise<string> {
   const stats = await lstat(path);
   const type = stats.mode & constants.S_IFMT;

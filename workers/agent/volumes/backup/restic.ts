@@ -18,7 +18,9 @@ export type Restic = {
   readonly workDir: string;
   readonly signal: AbortSignal;
   readonly run: (args: readonly string[], options?: Pick<RunOptions, "cwd" | "onErrorLine">) => Promise<RunResult>;
-  /** Returns the standard output, and rejects with restic's message unless it exits with 0. */
+  /**
+   * Like `run`, but returns only the standard output. Rejects with restic's error message if the exit code is not 0.
+   */
   readonly mustRun: (args: readonly string[]) => Promise<string>;
   /** Like `run`, but gives up early on a server that does not answer. restic would retry for 15 minutes. */
   readonly runOrGiveUp: (args: readonly string[]) => Promise<RunResult>;

@@ -1,5 +1,6 @@
-// Creates a repository, and lists, marks and removes its snapshots. Before 0.17, restic does not store the size of a
-// snapshot, and measuring one takes a second or more, so the node remembers the sizes.
+// Creates a restic repository, and lists, marks and removes its snapshots. `access.label` is the host name that restic
+// records in a volume's snapshots. Before 0.17, restic does not store the size of a snapshot, and measuring one takes a
+// second or more, so the node remembers the sizes.
 
 import { readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";

@@ -7,7 +7,10 @@ import type { EngineVolume } from "../../../../src/ports/engine-volumes.ts";
 import type { DataFolder, VolumeDisk } from "./volume-disk.ts";
 
 const HISTORY_FILE = "davit-history.json";
-/** davit 0.2.0 changes this file whenever it replaces the data. It shows a replacement even if an inode is reused. */
+/**
+ * davit 0.2.0 changes this file whenever it replaces the data. The history file stores this file's text as
+ * `legacyTransfer`, so a replacement is detected even if an inode is reused.
+ */
 const LEGACY_TRANSFER_FILE = "davit-transfer";
 
 type HistoryFile = {
@@ -49,7 +52,10 @@ export class HistoryFiles {
     return { folder, history, ...(operationId === undefined ? {} : { operationId }) };
   }
 
-  /** `data.folder` may still be in another volume. The history then takes effect when the folder arrives. */
+  /**
+   * Writes the history file. `data.folder` may still be in another volume. In that case, the history takes effect when
+   * the folder is moved into this volume.
+   */
   async write(volume: EngineVolume, data: VolumeData & { readonly history: DataHistory }): Promise<void> {
     const { folder, ...fields } = data;
     const legacyTransfer = (await this.#disk.readFile(volume, LEGACY_TRANSFER_FILE)) ?? "";

@@ -1,7 +1,8 @@
-// Contains the rules for a volume's history, which records where its data came from and whether it is the primary data,
-// a replica or stale. A history's `lineage` names the data's generation and the generations that it supersedes. New
-// data is first written to a temporary (staging) volume, and an activation then makes it the volume's data. These rules
-// also decide whether an activation may replace or delete the existing data. Pure.
+// Contains the rules for a volume's history. The history records where the data came from, and its role: primary (the
+// current data), replica (a standby copy) or stale (outdated). A history's `lineage` names the data's generation and
+// the generations that it supersedes. New data is first written to a temporary (staging) volume, and an activation then
+// makes it the volume's data. These rules also decide whether an activation may replace or delete the existing data.
+// Pure.
 
 import {
   type DataHistory,
@@ -84,7 +85,10 @@ export function activatedHistory({ volume, content, operationId }: ActivateReque
   return { volume, dataId, lineage, role: "replica", usedAtMs: content.copiedAtMs };
 }
 
-/** Throws `conflict` if the activation must not touch the data that the volume has on this node. */
+/**
+ * Throws `conflict` if the activation must not touch the data that the volume has on this node. If that data has no
+ * history, `existingData` says what the coordinator knows about it.
+ */
 export function checkReplaceable({ folder, history }: VolumeData, request: ActivateRequest): void {
   const { volume, content, existingData } = request;
   if (history === undefined && existingData === "unknown" && !folder.isEmpty)

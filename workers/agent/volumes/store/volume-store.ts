@@ -84,7 +84,11 @@ export class VolumeStore {
     });
   }
 
-  /** Replaces the volume's data with the staged data. Rejects with `conflict` if that is impossible or unsafe. */
+  /**
+   * Replaces the volume's data with the staged data. Rejects with `conflict` if that is impossible or unsafe. `keepAs`
+   * names the volume that receives the old data, if it is kept. With `mayBeUnchanged`, the staging volume may be
+   * absent, because the volume already equals its source.
+   */
   async activate(request: ActivateRequest): Promise<ActivateResponse> {
     const { volumes, disk } = this.#input;
     const target = await this.#locked(request.volume, () => this.#swap(request));

@@ -22,8 +22,8 @@ const ATTRIBUTE_OPTIONS = [
   ...COPIED_XATTRS.map((name) => `--xattrs-include=${name}`),
 ];
 /**
- * Free space is checked each time this many bytes were unpacked. That is much less than the space that is kept free on
- * any real disk.
+ * Free space is checked each time this many bytes were unpacked. The disk cannot fill up between two checks, because
+ * davit leaves a much larger reserve free.
  */
 const SPACE_CHECK_INTERVAL_BYTES = 1024 * 1024;
 
@@ -31,7 +31,8 @@ const WITHOUT_USER_NAMES = ["unshare", "--mount", "sh", "-c", withoutUserNamesSc
 
 /**
  * Exports a volume as a tar archive. Files may change during the export. The archive then contains whatever `tar` read
- * from them.
+ * from them. If possible, `WITHOUT_USER_NAMES` hides the host's user and group names from `tar`, so that it writes
+ * numeric IDs into ACLs.
  */
 export const exportArchive: VolumeOperation<"exportArchive"> = async (context, { volume }) => {
   const { output, signal } = context;

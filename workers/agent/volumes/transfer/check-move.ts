@@ -71,8 +71,8 @@ async function checkNoUnmanagedUsers(context: OperationContext, volume: string):
 }
 
 /**
- * Throws if the node has data under this name that davit does not manage. Data with a history file passes: it may come
- * from an earlier attempt, and is checked again before it is replaced.
+ * Throws if the node has data under this name that davit does not manage. Data counts as managed if the coordinator has
+ * a record of it (`isKnown`), or if it has a history file, for example from an earlier attempt.
  */
 async function checkNoUnmanagedData(context: OperationContext, volume: string, isKnown: boolean): Promise<void> {
   const existing = await context.volumes.inspect(volume);

@@ -49,8 +49,9 @@ export type ListOptions = {
 };
 
 /**
- * Returns a hash of the files' names, types, modes and owners, and of the sizes and times of regular files. Times are cut
- * to seconds, because not every file system stores fractions. Sockets are skipped: they belong to running programs.
+ * Returns a hash of the files' names, types, modes and owners, and of the sizes and times of regular files. Times are
+ * cut to seconds, because not every file system stores fractions. Sockets are skipped: they belong to running programs.
+ * `isFinal` means that nothing may write to the volume, so a file that vanishes during the listing is an error.
  */
 export async function listFiles(path: string, { workDir, isFinal, signal, outputs }: ListOptions): Promise<string> {
   await mkdir(workDir, { recursive: true, mode: 0o700 });

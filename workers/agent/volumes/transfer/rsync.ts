@@ -14,7 +14,10 @@ import { dataPathOf, isSpaceUsedUp, noSpaceError } from "./volume-access.ts";
 
 const MODULE = "staging";
 const SPACE_CHECK_INTERVAL_MS = 100;
-/** The exit codes after rsync has skipped some files. Its messages tell whether that is a failure. */
+/**
+ * The exit codes after `rsync` has skipped some files. The sender checks the error messages to decide whether that is a
+ * failure. In the last pass of a copy (`isFinal`), it always is.
+ */
 const PARTIAL_EXIT_CODES: ReadonlySet<number> = new Set([23, 24]);
 
 const ATTRIBUTE_OPTIONS = [
@@ -38,8 +41,8 @@ async function stepOptions(step: SendStep, sendList: string): Promise<readonly s
     // With --ignore-times, rsync rewrites each listed file, even if only its mode or owner differs.
     ..."--from0 --ignore-times --force --links --hard-links --devices --specials".split(" "),
     `--files-from=${sendList}`,
-    // --sparse and --compress are slow, so they are used only for data with holes. Without --compress, holes are sent
-    // as zeros.
+    // `--sparse` and `--compress` are slow, so they are used only for sparse files. `holeBytes` is the size of the
+    // files' holes, and `space` is the disk space that the files occupy. Without `--compress`, holes are sent as zeros.
     ...(step.holeBytes > 0 ? ["--sparse"] : []),
     ...(step.holeBytes > step.space.bytes ? ["--compress"] : []),
   ];
