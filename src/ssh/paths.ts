@@ -23,6 +23,7 @@ export const SESSIONS_FILE = "/etc/systemd/system/session-.scope.d/davit.conf";
  */
 export const PRIORITY_FILE = "10-davit-priority.conf";
 export const CONTROL_SOCKET = "/run/davit/control.sock";
+/** The agent's HTTP socket for large transfers, such as logs, images and volume data. */
 export const BULK_SOCKET = "/run/davit/agent.sock";
 
 /** The data directory of a coordinator that `davit install` set up. */

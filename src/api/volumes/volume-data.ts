@@ -91,7 +91,7 @@ async function prepareMoveCommand(
         if (deletePrevious) return deletingOldCopies(command);
         throw new DavitError("conflict", `${error.message} beside the old copy there`, {
           kind: error.kind,
-          hint: "free space on that node, or use another one. Or add --delete-previous (API: deletePrevious), which deletes the old copy there for good",
+          hint: "free some space on that node, or use another one. Or add --delete-previous (API: deletePrevious), which deletes the old copy there for good",
         });
       }
       if (node !== undefined || !isNoSpaceError(error)) throw error;

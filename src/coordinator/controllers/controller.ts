@@ -29,8 +29,8 @@ export type ControllerOptions = {
   /** Shown by `davit status --verbose`, and in the log. */
   readonly name: string;
   /**
-   * A function wakes the controller after each commit that has a matching change. The value `"any change"` wakes it
-   * after every commit, and also when node presence changes.
+   * If this is a predicate, the controller wakes after each commit that has a matching change. With `"any change"` it
+   * wakes after every commit, and also when node presence changes.
    */
   readonly wakeOn?: "any change" | ((change: Change) => boolean);
   /** Delay before a failed run is retried. */

@@ -129,8 +129,8 @@ class TcpStream implements PeerStream, SocketHandler {
 
   send(frame: PeerFrame): void {
     if (this.#closeReason !== undefined) return;
-    // Every report is a full list, so the buffer needs room for only a few reports. If more pile up, the peer is
-    // disconnected.
+    // Each frame with task health replaces the previous one, so the buffer needs room for only a few frames. If more
+    // pile up, the peer is disconnected.
     this.#writeBuffer = Buffer.concat([this.#writeBuffer, Buffer.from(`${JSON.stringify(frame)}\n`)]);
     if (this.#writeBuffer.length > 2 * MAX_PEER_FRAME_BYTES) return this.close("the peer is not reading");
     this.drain();

@@ -17,8 +17,8 @@ export function probeListening(probe: ListenProbe): ProbeResult {
 }
 
 /**
- * Compares a container's listening sockets with the awaited ports. `probe.called` lists the published or routed ports.
- * The result's `answer` is the warning for the user, if any.
+ * Checks whether a container listens on the ports that the probe waits for. `probe.called` is the list of ports that
+ * clients connect to: the published and routed ones. The result's `answer` is the warning for the user, if any.
  */
 export function evaluateListening(probe: ListenProbe, sockets: readonly ListeningSocket[]): ProbeResult {
   const expectedPorts = awaitedPorts(probe);

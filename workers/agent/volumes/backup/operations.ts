@@ -17,10 +17,7 @@ const SFTP_SERVER_FOLDERS = ["/usr/lib/openssh", "/usr/libexec/openssh", "/usr/l
 
 type Operation<Input, Result> = (context: OperationContext, request: ResticRequest<Input>) => Promise<Result>;
 
-/**
- * Creates the backup operations. `run` executes external programs, such as `restic`, and tests can replace it. In this
- * function, the `restic` wrapper opens the repository and passes it to an action as `open`.
- */
+/** Creates the backup operations. `run` executes external programs, and tests can replace it. */
 export function createBackupOperations(run = runCaptured): {
   readonly [Name in keyof BackupOperations]: VolumeOperation<Name>;
 } {

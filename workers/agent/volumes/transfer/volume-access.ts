@@ -7,7 +7,8 @@ import { formatBytes } from "../../plan/reasons.ts";
 import type { VolumeHost } from "../operation.ts";
 import { availableSpace } from "../space.ts";
 
-export const FREE_SPACE_HINT = "free space on that node, or use another one. davit volume prune deletes old copies";
+export const FREE_SPACE_HINT =
+  "free some space on that node, or use another one. davit volume prune deletes old copies";
 
 /** Rejects with `conflict` if the volume does not exist, or if its data is not in Docker's own folder. */
 export async function dataPathOf({ volumes }: VolumeHost, name: string): Promise<string> {
