@@ -76,7 +76,7 @@ test("a task listening only on loopback becomes ready after a minute with a warn
   expect(order).toEqual(["quick", "worker", "local"]);
   const { exitCode, stderr } = await stack.deploy(services);
   expect(exitCode, stderr).toBe(0);
-  expect(stderr).toContain("port 8080 listens only on the container's loopback address");
+  expect(stderr).toContain("port 8080 is open only on the container's loopback address");
   await stack.remove();
 });
 
