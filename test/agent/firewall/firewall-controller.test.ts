@@ -7,7 +7,7 @@ import type { NetworkView } from "../../../src/ports/node-network.ts";
 import { Conntrack } from "../../../workers/agent/network/firewall/conntrack.ts";
 import type { DockerFirewall } from "../../../workers/agent/network/firewall/docker-firewall.ts";
 import type { FirewallHost } from "../../../workers/agent/network/firewall/firewall-host.ts";
-import { parseForwardChains } from "../../../workers/agent/network/firewall/forward-filter.ts";
+import { findForwardingFault, parseForwardChains } from "../../../workers/agent/network/firewall/forward-filter.ts";
 import { FirewallController } from "../../../workers/agent/network/firewall/firewall-controller.ts";
 import { planFirewall } from "../../../workers/agent/network/firewall/plan-firewall.ts";
 import { ANTI_SPOOFING_TABLE } from "../../../workers/agent/network/firewall/anti-spoofing-rules.ts";
@@ -53,6 +53,12 @@ class FakeHost implements FirewallHost {
   removeServiceRoute(): Promise<void> {
     this.done.push("forget bridge");
     return Promise.resolve();
+  }
+  isBridgeUp = true;
+  setBridgeUp(): Promise<boolean> {
+    const wasDown = !this.isBridgeUp;
+    this.isBridgeUp = true;
+    return Promise.resolve(wasDown);
   }
   setHairpin(): Promise<void> {
     this.portsWithoutHairpin = 0;
@@ -274,6 +280,15 @@ describe("repair of rules and settings that other programs remove", () => {
     expect([portLoads.length, host.loads.length]).toEqual([2, 1]);
   });
 
+  test("when another program sets davit's bridge down, the agent sets it up again and logs a warning", async () => {
+    await part.apply(viewWith("10.210.1.10"));
+    host.isBridgeUp = false;
+    host.onBridge();
+    await clock.advance(0);
+    expect(host.isBridgeUp).toBe(true);
+    expect(warnings.at(-1)).toContain("set the bridge davit0 down");
+  });
+
   test("a new bridge port gets hairpin mode immediately, or within 30 seconds if the kernel event is missed", async () => {
     await part.apply(viewWith("10.210.1.10"));
     await clock.advance(120_000);
@@ -425,6 +440,12 @@ describe("the forward chain of the host's own firewall", () => {
     host.forwardChain = chain("drop", 'iifname "davit*" accept');
     await part.apply(viewOf([]));
     expect(part.failure).toBeUndefined();
+  });
+
+  test("after 'iptables -F' has removed Docker's rules, davit advises restarting Docker", () => {
+    expect(findForwardingFault(new Map([["ip filter FORWARD", chain("drop")]]))).toContain("systemctl restart docker");
+    const blockedAtTop = chain("drop", "drop", "jump DOCKER-USER");
+    expect(findForwardingFault(new Map([["ip filter FORWARD", blockedAtTop]]))).toContain("at its top");
   });
 
   test("davit checks a host firewall chain only if the chain filters forwarded IPv4 packets", () => {

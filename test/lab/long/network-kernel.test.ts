@@ -335,6 +335,12 @@ describe("recovery of packet rules", () => {
     await expectRulesIntact();
   });
 
+  test("davit's bridge is set up again after another program sets it down", async () => {
+    await lab.on("n1", "ip link set davit0 down");
+    await waitUntil("the bridge is up", 5_000, async () => /state UP/.test(await lab.on("n1", "ip link show davit0")));
+    await expectRulesIntact();
+  });
+
   test("davit's rule in the DOCKER-USER chain is restored after that chain is flushed", async () => {
     await lab.on("n1", "iptables -F DOCKER-USER");
     await waitUntil("the rule is there", 5_000, async () =>

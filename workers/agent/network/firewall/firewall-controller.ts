@@ -218,7 +218,8 @@ export class FirewallController implements NetworkController {
   }
 
   async #prepareBridge(view: NetworkView): Promise<void> {
-    const { host } = this.#deps;
+    const { host, log } = this.#deps;
+    if (await host.setBridgeUp()) log.warn(`another program set the bridge ${BRIDGE} down: it is up again`);
     const bridgeIndex = await host.bridgeIndex();
     if (bridgeIndex !== this.#bridgeIndex || !this.#areLinksPrepared) {
       await host.prepareLinks(nodeAddresses(view, { endpoints: new Map() }), bridgeIndex !== undefined);

@@ -12,10 +12,15 @@ export function parseForwardChains(listing: string): readonly string[] {
   });
 }
 
+/** The name under which nftables lists the FORWARD chain of iptables. Docker keeps its own rules in this chain. */
+const IPTABLES_CHAIN = "ip filter FORWARD";
+
 /** Describes the first chain that drops container traffic. `listings` maps chains to the output of `nft list chain`. */
 export function findForwardingFault(listings: ReadonlyMap<string, string>): string | undefined {
-  const name = [...listings].find(([, listing]) => dropsContainerTraffic(listing))?.[0];
+  const [name, droppingRules] = [...listings].find(([, listing]) => dropsContainerTraffic(listing)) ?? [];
   if (name === undefined) return undefined;
+  if (name === IPTABLES_CHAIN && droppingRules?.includes("DOCKER") !== true)
+    return "the iptables chain FORWARD drops the traffic of containers, because Docker's rules are missing from it ('systemctl restart docker' adds them again)";
   return `the nftables chain '${name}' drops the traffic of containers (add the rules 'iifname "davit*" accept' and 'oifname "davit*" accept' at its top)`;
 }
 

@@ -22,6 +22,8 @@ const TIME_WAIT_PATH = "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wa
  */
 const TIME_WAIT_SECONDS = 5;
 const BRIDGE_PORTS_PATH = `/sys/class/net/${BRIDGE}/brif`;
+/** IFF_UP, the bit in an interface's flags that `ip link set up` sets. */
+const LINK_UP_FLAG = 0x1;
 /**
  * The file that lists the iptables-legacy tables in use. Only those tables are queried, because querying another table
  * would create it permanently.
@@ -80,6 +82,15 @@ export class LinuxHost implements FirewallHost {
 
   async removeServiceRoute(): Promise<void> {
     await this.#run(["ip", "-4", "route", "flush", "proto", String(SERVICE_ROUTE_PROTOCOL)]);
+  }
+
+  /** A bridge without ports is left alone, because Docker may be creating or removing it. */
+  async setBridgeUp(): Promise<boolean> {
+    const flags = await readKernelFile(`/sys/class/net/${BRIDGE}/flags`);
+    if (flags === undefined || (Number(flags) & LINK_UP_FLAG) !== 0) return false;
+    if ((await bridgePorts()).length === 0) return false;
+    await this.mustRun(`set the bridge ${BRIDGE} up`, ["ip", "link", "set", "dev", BRIDGE, "up"]);
+    return true;
   }
 
   /**
@@ -162,8 +173,12 @@ export async function loadRules(run: HostCommand, rules: string): Promise<string
   return result.exitCode === 0 ? undefined : result.stderr.trim().slice(0, 1_000) || `exit code ${result.exitCode}`;
 }
 
+function bridgePorts(): Promise<readonly string[]> {
+  return readdir(BRIDGE_PORTS_PATH).catch(() => []);
+}
+
 async function portsWithoutHairpin(): Promise<readonly string[]> {
-  const ports = await readdir(BRIDGE_PORTS_PATH).catch(() => []);
+  const ports = await bridgePorts();
   const modes = await Promise.all(ports.map((port) => readKernelFile(`${BRIDGE_PORTS_PATH}/${port}/hairpin_mode`)));
   return ports.filter((_, index) => modes[index] === "0");
 }
