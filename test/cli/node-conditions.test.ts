@@ -29,6 +29,20 @@ test.each([
   },
 );
 
+test("when a node passes `node check` although its firewall drops the traffic of containers, the command warns about it", async () => {
+  const { backend, client } = await serve();
+  const { state } = backend.model;
+  backend.model.node("n2");
+  const status = state.nodeStatus.get(backend.model.node("n1")) ?? expect.fail("the node has a status");
+  const conditions = { mesh: { reason: "a chain drops the traffic", sinceMs: backend.nowMs() } };
+  applyChange(state, { op: "put", kind: "nodeStatus", record: { ...status, conditions } });
+  const cli = new Harness({ client, nowMs: backend.nowMs() });
+  await cli.run("node", "check", "--all");
+  expect(cli.stderr.match(/^warning: .*/gm)).toEqual([
+    "warning: n1 passes these checks, but its mesh is still reported as down: a chain drops the traffic",
+  ]);
+});
+
 test("while failover is suspended, no CLI list shows a task as healthy if its node is not responding", async () => {
   const { backend, client } = await serve();
   const id = backend.model.node("n1");

@@ -51,7 +51,25 @@ async function check(this: CliContext, flags: Flags, ...refs: string[]): Promise
   }
   if (flags.json) printJson(this, checks);
   else printResult(this, renderChecks(checks, paintFor(this.hasColor.stdout)));
+  for (const fault of describeUndetectedFaults(await client("GET /v1/nodes"), checks))
+    printInfo(this, `warning: ${fault}`);
   if (checks.some(({ verdict }) => verdict === "bad")) this.process.exitCode = EXIT.failed;
+}
+
+/**
+ * Describes the mesh faults of nodes that have passed all their checks. The checks send packets from host to host, so
+ * they cannot detect a firewall that drops only the traffic of containers.
+ */
+function describeUndetectedFaults(
+  nodes: readonly Pick<NodeView, "name" | "conditions">[],
+  checks: readonly Pick<PeerCheckView, "from" | "to" | "verdict">[],
+): readonly string[] {
+  return nodes.flatMap(({ name, conditions = [] }) => {
+    const ownChecks = checks.filter(({ from, to }) => from === name || to === name);
+    const fault = conditions.find((condition) => condition.name === "mesh");
+    if (fault === undefined || ownChecks.length === 0 || ownChecks.some(({ verdict }) => verdict === "bad")) return [];
+    return [`${name} passes these checks, but its mesh is still reported as down: ${fault.reason}`];
+  });
 }
 
 /** Returns the directed pairs of nodes to test. Throws `invalid_input` if there are none. */
