@@ -3,16 +3,13 @@
 import type { ResponseOf, Api, RouteInput, JsonRoute } from "../contract/api.ts";
 import type { JoinProgress, JoinRequest, NodeUpgradeRequest, NodeView } from "../contract/nodes.ts";
 import type { EventView, ProgressView } from "../contract/system.ts";
-import type { LogMessage } from "../contract/tasks.ts";
+import type { LogMessage, LogQuery } from "../contract/tasks.ts";
 import type { VolumeView } from "../contract/volumes.ts";
 import type { ExecQuery, ExecStream, OneOffQuery } from "./exec.ts";
 import type { ServerEvent } from "./sse.ts";
 
-export type LogQuery = {
-  readonly follow?: boolean;
-  readonly tail?: number;
-  readonly since?: string;
-};
+export type { LogQuery };
+
 /**
  * With `ifMatch`, the change is applied only if the record's `index` field (its ETag) still has this value. Otherwise
  * the call fails with `out_of_sequence`.

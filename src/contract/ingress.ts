@@ -5,7 +5,7 @@ import { optional, text, timestamp } from "./response-fields.ts";
 import { endpoint } from "./endpoint.ts";
 import { count } from "./fields.ts";
 import { serviceSchema } from "./services.ts";
-import { logQuery } from "./tasks.ts";
+import { accessLogQuery } from "./tasks.ts";
 import type { Infer } from "./infer.ts";
 
 const certificateStateSchema = z.enum(["valid", "waiting", "failing"]);
@@ -135,7 +135,7 @@ export const getMetrics = endpoint("GET /v1/metrics", {
 export const getAccessLog = endpoint("GET /v1/services/{ref}/access-log", {
   summary: "Access log of a service's routes, if they have `access_log`: events `log` and `note`",
   access: "read",
-  query: logQuery,
+  query: accessLogQuery,
   sends: "events",
 });
 

@@ -50,6 +50,10 @@ const eventSchema = z
     type: text,
     subject: eventSubjectSchema,
     message: text,
+    /**
+     * The event of a crash has the type `task.failed` and the fields `service` (name), `task` (ID), `attempt` and
+     * `node`. The first three select the crashed container in `GET /v1/services/{ref}/logs`.
+     */
     data: optional(z.record(text, z.union([text, z.number(), z.boolean()]))),
   })
   .openapi("Event");

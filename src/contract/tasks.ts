@@ -64,25 +64,57 @@ export const taskSchema = z
   .openapi("Task");
 export type TaskView = Infer<typeof taskSchema>;
 
+/** `service`, `taskId`, `attempt` and `version` are absent in access logs, and in responses of davit 0.2.0. */
 export type LogLine = {
+  /** The task's name, such as `shop_web.1`. */
   readonly task: string;
   readonly node: string;
   readonly stream: "stdout" | "stderr";
+  /** The node's time in UTC, with nanoseconds. Pass it unchanged as `since` or `until` to continue at this line. */
   readonly at: string;
   readonly text: string;
+  readonly service?: string;
+  readonly taskId?: string;
+  readonly attempt?: number;
+  readonly version?: number;
 };
 
-/** A notice in a log stream, for example that a node is unreachable. */
-export type LogNote = { readonly message: string };
+/** A notice in a log stream. With `node`, it is a warning that lines of that node are missing. */
+export type LogNote = { readonly message: string; readonly node?: string };
 
 export type LogMessage = ({ readonly kind: "line" } & LogLine) | ({ readonly kind: "note" } & LogNote);
 
-/** The query parameters of all log endpoints. */
-export const logQuery = z.strictObject({
+const timeParam = (description: string) => z.exactOptional(z.iso.datetime({ offset: true }).openapi({ description }));
+
+const positiveParam = (max: number, description: string) =>
+  z.exactOptional(z.coerce.number().pipe(z.int().min(1).max(max)).openapi({ type: "integer", description }));
+
+/** The query parameters of the access log. */
+export const accessLogQuery = z.strictObject({
   follow: booleanParam("follow new lines"),
   tail: integerParam("only the last N lines of each task"),
-  since: z.exactOptional(z.iso.datetime({ offset: true }).openapi({ description: "only lines after this time" })),
+  since: timeParam("only lines after this time"),
 });
+
+/**
+ * The query parameters of the logs of containers. With `all`, `since`, `until`, `grep`, `task` or `attempt`, all logs
+ * that the nodes keep are read. Otherwise, only the last two attempts of the current tasks are read. Past lines are
+ * sorted by time. `tail` and `last` count the lines that pass the filters.
+ */
+export const logQuery = accessLogQuery.extend({
+  until: timeParam("only lines before this time; cannot be combined with `follow`"),
+  grep: z.exactOptional(
+    z.string().min(1).max(1_000).openapi({ description: "only lines that match this JavaScript regular expression" }),
+  ),
+  ignoreCase: booleanParam("`grep` ignores the difference between upper and lower case"),
+  all: booleanParam("include all earlier attempts, and tasks that have ended or were removed"),
+  last: positiveParam(10_000, "only the newest N lines of all tasks together, at most 10000"),
+  task: z.exactOptional(
+    z.string().min(1).max(255).openapi({ description: "only this task: its name, its ID or the start of its ID" }),
+  ),
+  attempt: positiveParam(1_000_000_000, "only this attempt; cannot be combined with `follow`"),
+});
+export type LogQuery = Infer<typeof logQuery>;
 
 const filterParam = z.exactOptional(z.string().max(255));
 

@@ -219,7 +219,7 @@ function taskEvent(state: State, task: Task, status: TaskStatus): EventDraft {
     type: `task.${displayState}`,
     subject: { kind: "task", id: task.id, name },
     message: `${name} on ${node}: ${displayState}${healthSuffix}${status.attempt > 1 ? `, attempt ${status.attempt}` : ""}${reasonSuffix}`,
-    data: { service: serviceNameOf(task, state), node, attempt: status.attempt },
+    data: { service: serviceNameOf(task, state), node, task: task.id, attempt: status.attempt },
   };
 }
 
