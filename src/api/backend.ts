@@ -18,6 +18,7 @@ import type { BackupSource, Snapshot } from "../core/model/volume-backup.ts";
 import type { ImportedArchive } from "../core/protocol/volume-transfer-calls.ts";
 import type { VolumeTransfer } from "../core/model/volume-transfer.ts";
 import type { World } from "../core/model/world.ts";
+import type { StorageStatus } from "../core/problems/coordinator.ts";
 import type { TaskStreamRequest } from "../core/protocol/task-streams.ts";
 import type { InspectImageRequest, InspectImageResponse, ResolveImageResponse } from "../core/protocol/image-calls.ts";
 import type { UsageBackend } from "./usage-backend.ts";
@@ -99,6 +100,8 @@ export interface Backend {
   recovery(): RecoveryView;
   /** The status of each controller, in the order in which they started. */
   controllers(): readonly ControllerStatus[];
+  /** The free space of the coordinator's disk, and whether its store can be written. */
+  storage(): StorageStatus;
   /** Inspects an image in a node's container engine. */
   inspectImage(node: NodeId, request: InspectImageRequest): Promise<InspectImageResponse>;
   /** Makes a node ask the image's registry for its digest. Rejects with `not_found` if its agent is too old. */

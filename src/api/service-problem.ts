@@ -3,13 +3,13 @@
 
 import type { FailureCause, ServiceView } from "../contract/services.ts";
 import { currentVersion } from "../core/commands/versions.ts";
+import { type CrashLoop, findCrashLoop } from "../core/facts/crash-loops.ts";
 import { unmetDependency } from "../core/facts/dependencies.ts";
 import { runsOf } from "../core/facts/jobs.ts";
 import { engineCondition } from "../core/facts/nodes.ts";
 import { CLEAN_EXIT_MESSAGE } from "../core/facts/restarts.ts";
-import { isPausedByFailure } from "../core/facts/rollouts.ts";
+import { formatSpan, isPausedByFailure, progressDeadlineMs } from "../core/facts/rollouts.ts";
 import {
-  failedAttempts,
   hasEndedEarly,
   hasFailed,
   hasTerminated,
@@ -29,17 +29,13 @@ import { meetsConstraint, type NodeLabel, requiredLabel } from "../core/place/co
 import { volumeNames } from "../core/place/placement-request.ts";
 import { firstTaskObstacle } from "../core/place/probe.ts";
 import { dataHint, taskDataHint } from "./data-hint.ts";
+import type { ServiceSummary } from "./services.ts";
 import { taskView } from "./tasks.ts";
 import { optionalField } from "./view-helpers.ts";
 
 const PLACEMENT_HINT =
   "no node can take the task: change what the service asks for (replicas, constraints, resources, ports), or provide a node that meets these requirements";
 const EXIT_HINT = "read the task's logs, then correct the service's image, command or settings";
-
-/** The number of failures that counts as a crash loop. A few failures are normal while a task's dependencies start. */
-const CRASH_LOOP_FAILURES = 3;
-/** How long a task must run after repeated failures before it counts as recovered. */
-const RECOVERY_MS = 180_000;
 
 type Rule = {
   readonly applies: (task: Task, status: TaskStatus | undefined, world: World) => boolean;
@@ -97,20 +93,42 @@ const RULES: readonly Rule[] = [
   },
 ];
 
-/**
- * Returns the service's problem, if any. `liveTasks` are its tasks that should run. Jobs never have a problem here,
- * because their runs report failures.
- */
+/** Returns the service's problem, if any. Jobs never have a problem here, because their runs report failures. */
 export function serviceProblem(
+  world: World,
+  nowMs: number,
+  summary: ServiceSummary,
+  usage: () => ClusterUsage,
+): ServiceView["problem"] {
+  const { service, tasks, live, desired, isEmpty } = summary;
+  if (isJobMode(service.mode)) return undefined;
+  const current = liveTaskProblem(world, nowMs, service, live);
+  const crashLoop = findCrashLoop(world.state, service, { tasks, hasEmptySlot: live.length < desired }, nowMs);
+  const isUpdateHalted = hasFailedUpdate(world, service);
+  const isPartOfLoop = current === undefined || current.cause === "exit" || current.cause === "health_check";
+  const problem =
+    crashLoop !== undefined && isPartOfLoop && !isUpdateHalted
+      ? crashLoopProblem(world, service, crashLoop)
+      : (current ??
+        (isEmpty ? firstTaskProblem(world, nowMs, service, usage) : endedProblem(world, service, live)) ??
+        slowStartProblem(world, nowMs, summary));
+  return problem !== undefined && isUpdateHalted ? { ...problem, hasFailedUpdate: true } : problem;
+}
+
+function hasFailedUpdate({ state }: World, { id }: Service): boolean {
+  const rollout = state.rollout.get(id);
+  return rollout?.fromVersion !== undefined && isPausedByFailure(rollout);
+}
+
+/** Applies the rules to the current state of `liveTasks`, the service's tasks that should run. */
+function liveTaskProblem(
   world: World,
   nowMs: number,
   service: Service,
   liveTasks: readonly Task[],
 ): ServiceView["problem"] {
-  if (isJobMode(service.mode)) return undefined;
   const { state } = world;
-  const rollout = state.rollout.get(service.id);
-  const isUpdateHalted = rollout?.fromVersion !== undefined && isPausedByFailure(rollout);
+  const isUpdateHalted = hasFailedUpdate(world, service);
   const problemTasks = liveTasks.filter((task) => hasProblem(world, task, liveTasks));
   for (const { applies, cause, hint: generalHint } of RULES) {
     const task = problemTasks.find((candidate) => applies(candidate, state.taskStatus.get(candidate.id), world));
@@ -144,7 +162,11 @@ export function serviceProblem(
       hint: "repair the service or job that it depends on",
     };
   return isUpdateHalted
-    ? { cause: "update_paused", reason: rollout.message, hint: "resume the update, or roll back" }
+    ? {
+        cause: "update_paused",
+        reason: state.rollout.get(service.id)?.message ?? "",
+        hint: "resume the update, or roll back",
+      }
     : undefined;
 }
 
@@ -167,47 +189,56 @@ function replacementProblem({ state }: World, task: Task): ServiceView["problem"
   };
 }
 
-/** Returns a problem if a task that should run has exited and will not be restarted, or if it keeps failing. */
-export function exitProblem(
-  world: World,
-  nowMs: number,
-  service: Service,
-  liveTasks: readonly Task[],
-): ServiceView["problem"] {
-  if (isJobMode(service.mode)) return undefined;
-  const { state } = world;
-  const ended = liveTasks.find((task) => hasEndedEarly(state, task));
-  if (ended !== undefined) {
-    const { name, reason } = taskView(world, ended);
-    return {
-      cause: "ended",
-      reason: `${name}: ${reason === "" ? CLEAN_EXIT_MESSAGE : reason}`,
-      hint: `run davit service restart ${service.name}. With 'restart: always' in the Compose file, davit restarts the task automatically`,
-      taskId: ended.id,
-    };
-  }
-  const looping = liveTasks.find(({ id }) => isInCrashLoop(state.taskStatus.get(id), nowMs));
-  if (looping === undefined) return undefined;
-  const { name, attempt } = taskView(world, looping);
-  const reason = `${name}: it has failed repeatedly, and attempt ${attempt} has run for less than ${RECOVERY_MS / 60_000} minutes`;
-  const hint = `see davit events for the reasons. If the node was not the cause, ${EXIT_HINT}`;
-  return { cause: "exit", reason, hint, taskId: looping.id };
+/** Returns a problem if a task that should run has exited and will not be restarted. */
+function endedProblem(world: World, service: Service, liveTasks: readonly Task[]): ServiceView["problem"] {
+  const ended = liveTasks.find((task) => hasEndedEarly(world.state, task));
+  if (ended === undefined) return undefined;
+  const { name, reason } = taskView(world, ended);
+  return {
+    cause: "ended",
+    reason: `${name}: ${reason === "" ? CLEAN_EXIT_MESSAGE : reason}`,
+    hint: `run davit service restart ${service.name}. With 'restart: always' in the Compose file, davit restarts the task automatically`,
+    taskId: ended.id,
+  };
 }
 
-/**
- * Whether the task has failed repeatedly and was restarted recently. The start time comes from the node's clock; if
- * that clock is wrong, only the duration of the warning changes.
- */
-function isInCrashLoop(status: TaskStatus | undefined, nowMs: number): boolean {
-  if (status?.state !== "running" || failedAttempts(status) < CRASH_LOOP_FAILURES) return false;
-  return Math.abs(nowMs - status.stateAtMs) < RECOVERY_MS;
+/** Describes a crash loop in the same way whether its task is running, has failed or is being replaced. */
+function crashLoopProblem(world: World, service: Service, { task, reason }: CrashLoop): ServiceView["problem"] {
+  const isUnhealthy = reason.startsWith("unhealthy");
+  const correction = isUnhealthy ? "the program or its health check" : "the service's image, command or settings";
+  return {
+    cause: isUnhealthy ? "health_check" : "exit",
+    reason: `${taskName(task, world.state)}: it has failed repeatedly${reason === "" ? "" : `. Last failure: ${reason}`}`,
+    hint: `read the logs (davit service logs ${service.name}), then correct ${correction}`,
+    taskId: task.id,
+    isCrashLoop: true,
+  };
+}
+
+/** Returns a problem if a task has neither failed nor become healthy within the update's progress deadline. */
+function slowStartProblem(world: World, nowMs: number, { version, live }: ServiceSummary): ServiceView["problem"] {
+  const deadlineMs = progressDeadlineMs(version.spec.update);
+  const task = live.find(({ id, assignedAtMs, onlyPrepare }) => {
+    const status = world.state.taskStatus.get(id);
+    if (assignedAtMs === undefined || onlyPrepare === true || status?.healthy === true || hasTerminated(status))
+      return false;
+    return deadlineMs > 0 && nowMs - Math.max(assignedAtMs, status?.stateAtMs ?? 0) > deadlineMs;
+  });
+  if (task === undefined || isOnLostNode(world, task)) return undefined;
+  const { name, state, reason } = taskView(world, task);
+  return {
+    cause: "slow_start",
+    reason: `${name}: it is still ${state === "running" ? "not healthy" : state} after ${formatSpan(deadlineMs)}${reason === "" ? "" : `: ${reason}`}`,
+    hint: "read the task's logs. If it has none, check that its node can download the image",
+    taskId: task.id,
+  };
 }
 
 /**
  * Returns a placement problem if a service has no tasks and no node could run its first one. Applies to global
  * services, and to services that are scaled to zero while idle.
  */
-export function firstTaskProblem(
+function firstTaskProblem(
   world: World,
   nowMs: number,
   service: Service,
@@ -279,5 +310,5 @@ function hasFailedDependency(world: World, nowMs: number, dependent: Service): b
 function isServiceFailing(world: World, nowMs: number, service: Service, tasks: readonly Task[]): boolean {
   if (isJobMode(service.mode)) return runsOf(world, service).at(-1)?.state === "failed";
   const liveTasks = tasks.filter(({ desired, waitsFor }) => desired === "running" && waitsFor !== "service");
-  return serviceProblem(world, nowMs, service, liveTasks) !== undefined;
+  return liveTaskProblem(world, nowMs, service, liveTasks) !== undefined;
 }

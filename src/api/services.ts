@@ -46,7 +46,7 @@ import { withImageDigests } from "./image-digests.ts";
 import { logStream } from "./log-stream.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/services.ts";
-import { exitProblem, firstTaskProblem, serviceProblem } from "./service-problem.ts";
+import { serviceProblem } from "./service-problem.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 import { iso, optionalField } from "./view-helpers.ts";
 
@@ -163,6 +163,8 @@ function tasksOf(world: World, serviceId: string): readonly Task[] {
 export type ServiceSummary = {
   readonly service: Service;
   readonly version: ServiceVersion;
+  /** All stored tasks, including those that have ended. */
+  readonly tasks: readonly Task[];
   /** The tasks that should run and are not being removed from load balancing. */
   readonly live: readonly Task[];
   /**
@@ -191,7 +193,8 @@ export function summarizeService(world: World, service: Service, tasks: readonly
     : serving.filter((task) => isHealthy(world, task) && !isOnSilentNode(world, task));
   const isEmpty =
     live.length === 0 && tasks.every((task) => !isPresent(world.state, task) || isOnLostNode(world, task));
-  return { service, version, live, serving, healthy, desired: desiredCount(world, service, version, live), isEmpty };
+  const desired = desiredCount(world, service, version, live);
+  return { service, version, tasks, live, serving, healthy, desired, isEmpty };
 }
 
 /**
@@ -252,10 +255,11 @@ function countGlobalNodes(world: World, version: ServiceVersion, live: readonly 
 export function serviceView(
   world: World,
   nowMs: number,
-  { service, version, live, serving, healthy, desired, isEmpty }: ServiceSummary,
+  summary: ServiceSummary,
   usage = lazyUsage(world),
 ): ServiceView {
   const { state } = world;
+  const { service, version, live, serving, healthy, desired } = summary;
   const rollout = state.rollout.get(service.id);
   const status = updateStatusOf(rollout);
   const updateStatus: UpdateStatusView | undefined =
@@ -267,9 +271,7 @@ export function serviceView(
           ...optionalField("completedAt", status.completedAtMs === undefined ? undefined : iso(status.completedAtMs)),
           message: status.message,
         };
-  const problem =
-    serviceProblem(world, nowMs, service, live) ??
-    (isEmpty ? firstTaskProblem(world, nowMs, service, usage) : exitProblem(world, nowMs, service, live));
+  const problem = serviceProblem(world, nowMs, summary, usage);
   const publishedPorts = publishedPortsOf(version.spec.template.ports, service.ports ?? []);
   const completed = isJobMode(service.mode) ? 0 : serving.filter((task) => isCompleted(state, task)).length;
   return {

@@ -5,6 +5,7 @@ import packageJson from "../../package.json" with { type: "json" };
 import type * as contract from "../contract/status.ts";
 import { currentVersion } from "../core/commands/versions.ts";
 import { isPresent } from "../core/facts/tasks.ts";
+import { causingNodeOf } from "../core/problems/causing-node.ts";
 import { type ClusterViews, findProblems } from "../core/problems/find-problems.ts";
 import type { Handlers } from "./bind.ts";
 import type { Actor } from "./context.ts";
@@ -51,6 +52,9 @@ export function clusterViews(deps: ApiDependencies): ClusterViews {
       notAfterMs: world.state.certificate.get(view.name)?.notAfterMs,
     })),
     controllers: deps.backend.controllers(),
+    storage: deps.backend.storage(),
+    tokens: [...world.state.userToken.values()],
+    causingNodeOf: (problem) => causingNodeOf(world, problem),
     coordinatorVersion: packageJson.version,
     isFailoverSuspended: world.failoverSuspended,
     coordinatorPauseOf: (nodeId) => pauses.get(nodeId),

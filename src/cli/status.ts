@@ -14,7 +14,7 @@ export const status = buildCommand<{ readonly verbose: boolean; readonly json: b
   docs: {
     brief: "show the problems of the cluster, and what to do about them",
     fullDescription:
-      "Shows the problems of nodes, services, jobs, volumes, certificates and the coordinator, each with its reason and remedy. The exit code is 0 even if there are problems. With a token for one stack, it shows only the problems of that stack.",
+      "Shows the problems of nodes, services, jobs, volumes, certificates, tokens and the coordinator, each with its reason and remedy. The exit code is 0 even if there are problems. With a token for one stack, it shows only the problems of that stack.",
   },
   parameters: {
     flags: {

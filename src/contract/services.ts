@@ -52,6 +52,7 @@ export const failureCauseSchema = z.enum([
   "update_paused",
   "ended",
   "replacement_blocked",
+  "slow_start",
 ]);
 /** The reason why a service or a job is not running correctly. */
 export type FailureCause = Infer<typeof failureCauseSchema>;
@@ -142,6 +143,10 @@ const serviceFields = {
       taskId: optional(text),
       /** A label that the task needs and no node has. */
       missingLabel: optional(nodeLabelSchema),
+      /** Set while a task keeps failing and being restarted, also in the moments when it runs. */
+      isCrashLoop: optional(z.literal(true)),
+      /** Set while an update is paused because it has failed. */
+      hasFailedUpdate: optional(z.literal(true)),
     }),
   ),
   /** Set if the service's ingress routes show the maintenance page. */

@@ -11,7 +11,7 @@ import { failureCauseSchema } from "./services.ts";
 
 const subjectSchema = z
   .object({
-    kind: z.enum(["node", "service", "job", "volume", "certificate", "controller"]),
+    kind: z.enum(["node", "service", "job", "volume", "certificate", "controller", "coordinator", "token"]),
     id: text,
     name: text,
     stack: optional(text),
@@ -30,6 +30,8 @@ function problemVariant<const Kind extends string, Fields extends z.ZodRawShape>
     /** The cause in detail. Empty if only the summary is known. */
     reason: text,
     remedy: text,
+    /** For a problem of a service, job or volume: the node whose outage or full disk causes it. */
+    causedByNode: optional(z.object({ id: text, name: text })),
     ...fields,
   });
 }
@@ -46,7 +48,14 @@ const clusterProblemSchema = z
     problemVariant("node_memory_low", {}),
     problemVariant("node_mesh_down", {}),
     problemVariant("node_ingress_down", {}),
-    problemVariant("service_degraded", { cause: failureCauseSchema, taskId: optional(text) }),
+    problemVariant("service_degraded", {
+      cause: failureCauseSchema,
+      taskId: optional(text),
+      /** Set while a task keeps failing and being restarted, also in the moments when it runs. */
+      isCrashLoop: optional(z.literal(true)),
+      /** Set while an update is paused because it has failed. */
+      hasFailedUpdate: optional(z.literal(true)),
+    }),
     problemVariant("service_rolled_back", {}),
     problemVariant("service_adopted", {}),
     problemVariant("service_in_maintenance", {}),
@@ -67,6 +76,9 @@ const clusterProblemSchema = z
     problemVariant("volume_backup_overdue", { operation: backupOperationSchema }),
     problemVariant("certificate_not_issued", {}),
     problemVariant("certificate_expiring", {}),
+    problemVariant("token_expiring", {}),
+    problemVariant("coordinator_disk_low", {}),
+    problemVariant("coordinator_store_failing", {}),
     problemVariant("controller_failing", { failures: integer }),
   ])
   .openapi("ClusterProblem");

@@ -76,6 +76,7 @@ export type BackendInput = {
   readonly recovery: Backend["recovery"];
   readonly usage: Backend["usage"];
   readonly controllers: Backend["controllers"];
+  readonly storage: Backend["storage"];
 };
 
 /** Returns a factory for the context that each command receives in addition to the state. */
@@ -122,6 +123,7 @@ export function createBackend(input: BackendInput): Backend {
     recovery: input.recovery,
     usage: input.usage,
     controllers: input.controllers,
+    storage: input.storage,
     join: (request, onProgress, signal, actor) => input.joins.join(request, onProgress, signal, actor),
     joiningHosts: () => input.joins.inProgress(),
     upgradeNode: (id, request, onProgress, signal) =>

@@ -57,6 +57,7 @@ export class CommitQueue {
   #pending: PendingCommit[] = [];
   #running: Promise<void> | undefined;
   #closedError: DavitError | undefined;
+  #writeError: string | undefined;
 
   constructor(input: {
     readonly store: Store;
@@ -82,6 +83,11 @@ export class CommitQueue {
 
   get revision(): number {
     return this.#revision;
+  }
+
+  /** The error of the last write, if it failed because the disk was full. Other write errors end the process. */
+  get writeError(): string | undefined {
+    return this.#writeError;
   }
 
   /**
@@ -183,6 +189,7 @@ export class CommitQueue {
       });
       applyChanges(this.#state, changes);
       this.#revision = committed.revision;
+      this.#writeError = undefined;
       for (const listener of this.#listeners) listener(changes, committed.revision, committed.events);
       resolveCallers(prepared, committed.revision, committed.events);
     } catch (error) {
@@ -195,6 +202,7 @@ export class CommitQueue {
       error instanceof DavitError
         ? error
         : new DavitError("storage_failed", `cannot save the change: ${reasonOf(error)}`, { cause: error });
+    if (davitError instanceof DiskFullError) this.#writeError = davitError.message;
     for (const entry of prepared) entry.reject(davitError);
     // The store rejected the commit before writing anything, so the state is unchanged.
     if (davitError.code === "out_of_sequence" || davitError instanceof DiskFullError) return;

@@ -2,6 +2,7 @@
 // serves the API, and shuts down gracefully on a signal. Errors are printed without a stack trace.
 
 import { existsSync, mkdirSync, statSync } from "node:fs";
+import { hostname } from "node:os";
 import { join } from "node:path";
 import { serveApi } from "../api/serve.ts";
 import { seal, unseal } from "../auth/seal.ts";
@@ -24,6 +25,7 @@ import { MIGRATIONS } from "../store/migrations.ts";
 import { openStore, replaceStoreData, downgradeStore } from "../store/open.ts";
 import { createCalendar } from "../system/calendar.ts";
 import { createSystemClock } from "../system/clock.ts";
+import { measureDisk } from "../system/disk.ts";
 import { createHasher } from "../system/hasher.ts";
 import { configureLog, createLog } from "../system/log.ts";
 import { createSystemRandom } from "../system/random.ts";
@@ -44,6 +46,7 @@ import { createRecovery } from "./state-backups/recovery.ts";
 import { AuditLogController } from "./audit-log-controller.ts";
 import { readLegacyAgentState } from "./restore/legacy-agent.ts";
 import { createRestorer } from "./restore/restorer.ts";
+import { StorageController } from "./storage-controller.ts";
 import { createHistoryFile } from "./usage/history-file.ts";
 import { UsageController } from "./usage/usage-controller.ts";
 
@@ -253,13 +256,12 @@ function sharedDependencies({
   };
 }
 
-/** Creates the real adapters, the coordinator, its controllers, the host operations and the API backend. */
-function assemble(input: AssembleInput) {
-  const { secretKey, recoveryKey, store, queue, chain, epoch, backup, options, adapters, fatal } = input;
-  const { clock, hasher } = adapters;
-  const decrypt = (sealed: string): string => unseal(secretKey, sealed);
-  const { links, ...ssh } = openSshConnections(queue.state, decrypt);
-  const { coordinator, trust, signer, controllers } = assembleCoordinator({
+function createCoordinator(
+  { secretKey, queue, chain, epoch, adapters, fatal }: AssembleInput,
+  links: ReturnType<typeof openSshConnections>["links"],
+  decrypt: (sealed: string) => string,
+): ReturnType<typeof assembleCoordinator> {
+  return assembleCoordinator({
     ...adapters,
     queue,
     chain,
@@ -270,8 +272,17 @@ function assemble(input: AssembleInput) {
     onNodeRemoved: (id) => links.forget(id),
     signerOf: signerFactory(decrypt),
     verifierOf: (jwk) => createVerifier(() => [jwk]),
-    newIssuerKey: () => newIssuerKey(secretKey, clock),
+    newIssuerKey: () => newIssuerKey(secretKey, adapters.clock),
   });
+}
+
+/** Creates the real adapters, the coordinator, its controllers, the host operations and the API backend. */
+function assemble(input: AssembleInput) {
+  const { secretKey, recoveryKey, store, queue, epoch, backup, options, adapters } = input;
+  const { clock, hasher } = adapters;
+  const decrypt = (sealed: string): string => unseal(secretKey, sealed);
+  const { links, ...ssh } = openSshConnections(queue.state, decrypt);
+  const { coordinator, trust, signer, controllers } = createCoordinator(input, links, decrypt);
   const binaryFor = createAgentBinaries(options.dataDir, clock);
   const shared = sharedDependencies(input);
   const hostOperations = createHostOperations({
@@ -293,8 +304,14 @@ function assemble(input: AssembleInput) {
     fetchCounters: (node) => hostOperations.calls.usage(node),
     file: createHistoryFile(options.dataDir),
   });
+  const storage = new StorageController(context, {
+    hostName: hostname(),
+    dataDir: options.dataDir,
+    measureDisk,
+    queue,
+  });
   const runner = new ControllerRunner(
-    [...controllers, auditLog, usage, certificates, ...hostOperations.controllers, recovery.controller],
+    [...controllers, auditLog, usage, storage, certificates, ...hostOperations.controllers, recovery.controller],
     adapters.log,
   );
   const backend = createBackend({
@@ -308,6 +325,7 @@ function assemble(input: AssembleInput) {
     backup,
     recovery: recovery.view,
     controllers: () => runner.statuses(),
+    storage: () => storage.storageStatus(),
     seal: (text) => seal(secretKey, text),
     jitterOf: createJitter(hasher),
   });

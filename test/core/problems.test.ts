@@ -37,6 +37,9 @@ function problemsIn(views: Partial<ClusterViews>): readonly ClusterProblem[] {
       ...NOTHING,
       serviceRecords: [],
       runs: [],
+      tokens: [],
+      storage: { hostName: "manager", dataDir: "/data", disk: undefined, writeError: undefined },
+      causingNodeOf: () => undefined,
       coordinatorVersion: "0.1.0",
       isFailoverSuspended: false,
       coordinatorPauseOf: () => undefined,
@@ -61,7 +64,13 @@ test.each([
   [{ presence: "lost", refusal: "it followed another coordinator" }, ["error node_refuses_coordinator"]],
   [{ message: "Docker does not answer", engineTrouble: "Docker does not answer" }, ["error node_engine_down"]],
   [{ message: "network: no nft", measured: FULL_DISK }, ["warning node_degraded", "warning node_disk_low"]],
-  [{ measured: { ...FULL_DISK, diskFreeBytes: 5 } }, []],
+  [{ measured: { ...FULL_DISK, diskFreeBytes: 14 } }, ["warning node_disk_low"]],
+  [{ measured: { ...FULL_DISK, diskFreeBytes: 15 } }, []],
+  [{ measured: { ...FULL_DISK, diskFreeBytes: 60e9, diskTotalBytes: 1e12 } }, []],
+  [{ measured: { ...FULL_DISK, diskFreeBytes: 40e9, diskTotalBytes: 1e12 } }, ["warning node_disk_low"]],
+  [{ availability: "drain", presence: "lost" }, []],
+  [{ availability: "drain", engineTrouble: "Docker does not answer" }, []],
+  [{ availability: "drain", presence: "lost", refusal: "it followed another one" }, ["error node_refuses_coordinator"]],
 ] as const)("a node with the status %j is reported with the problems %j", (changes, expected) => {
   const problems = problemsIn({ nodes: [nodeView("n1", changes)] });
   expect(problems.map(({ severity, kind }) => `${severity} ${kind}`)).toEqual(expected);

@@ -12,6 +12,7 @@ import { type BackendInput, createBackend } from "../../src/coordinator/backend.
 import { createBackups } from "../../src/coordinator/state-backups/backups.ts";
 import { createJitter } from "../../src/coordinator/certificates/create-controller.ts";
 import type { CommitQueue } from "../../src/coordinator/commit-queue.ts";
+import { StorageController } from "../../src/coordinator/storage-controller.ts";
 import { AuditLogController } from "../../src/coordinator/audit-log-controller.ts";
 import type { PeerMeasurement } from "../../src/core/mesh/evaluate-peer.ts";
 import { clusterOf } from "../../src/core/facts/nodes.ts";
@@ -267,6 +268,9 @@ export type TestBackend = FakeCluster &
   Backend & {
     /** Advances time by some minutes, and only records usage in them. */
     readonly recordUsage: (minutes: number) => Promise<void>;
+    /** The space that `storageController` measures once it is started. */
+    readonly disk: { freeBytes: number; totalBytes: number };
+    readonly storageController: StorageController;
   };
 
 /** Creates a coordinator without nodes that has just started for the first time. */
@@ -288,6 +292,14 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
   const context = { ...controllerContext(clock, model), queue };
   const usage = modelMeter({ ...context, worldOf: (state) => coordinator.worldOf(state) });
   const refusals = new AuditLogController(context, { store, epoch: epoch.epoch });
+  const disk = { freeBytes: 50 * 1024 ** 3, totalBytes: 100 * 1024 ** 3 };
+  const measureDisk = async () => ({ ...disk });
+  const storageController = new StorageController(context, {
+    hostName: "manager",
+    dataDir: "/data",
+    measureDisk,
+    queue,
+  });
   const backend = createBackend({
     ...around.hosts,
     queue,
@@ -301,6 +313,7 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
     nextRunTime: createCalendar(),
     auditLog: refusals,
     controllers: () => [refusals.status(), usage.status()],
+    storage: () => storageController.storageStatus(),
     backup: createBackups({ snapshot: copy, secretKey, queue, chain, clock }),
     blobs: new BlobStore(imagesFolder),
     recovery: () => ({ key: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE", copies: [{ node: "n1" }] }),
@@ -315,7 +328,7 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
       await usage.recordMinute();
     }
   };
-  return Object.assign(around, backend, { recordUsage });
+  return Object.assign(around, backend, { recordUsage, disk, storageController });
 }
 
 /** A scheduler that makes disk operations complete without delay. */

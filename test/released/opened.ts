@@ -96,6 +96,7 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
     coordinator,
     usage: modelMeter({ ...coordinator.context, worldOf: (state) => coordinator.worldOf(state) }),
     controllers: () => [],
+    storage: () => ({ hostName: "manager", dataDir, disk: undefined, writeError: undefined }),
     joins: nowhere,
     upgrades: nowhere,
     calls: nowhere,

@@ -14,11 +14,13 @@ export function renderProblems({ problems, stack }: StatusView, paint: Paint): s
   return [heading, ...problems.map((problem) => renderProblem(problem, paint))].join("\n\n");
 }
 
-function renderProblem({ severity, subject, summary, reason, remedy }: ClusterProblem, paint: Paint): string {
+function renderProblem(problem: ClusterProblem, paint: Paint): string {
+  const { severity, subject, summary, reason, remedy, causedByNode } = problem;
   const label = paint(severity === "error" ? "bad" : "busy", `${severity}:`);
   return [
     `${label} ${toSingleLine(`${subject.kind} ${subject.name} ${summary}`)}`,
     ...(reason === "" ? [] : [`  reason: ${toSingleLine(reason)}`]),
+    ...(causedByNode === undefined ? [] : [`  caused by: node ${toSingleLine(causedByNode.name)}`]),
     `  remedy: ${toSingleLine(remedy)}`,
   ].join("\n");
 }

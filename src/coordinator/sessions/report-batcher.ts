@@ -3,6 +3,7 @@
 // so that starting thirty containers causes a few commits instead of a hundred. If an agent reports on a task of
 // another node, the report is ignored.
 
+import { withFailureHistory } from "../../core/facts/crash-loops.ts";
 import { serviceNameOf, shownState, taskName } from "../../core/facts/tasks.ts";
 import { DavitError, DiskFullError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
@@ -165,7 +166,7 @@ function applyReports(
     const stored = state.taskStatus.get(status.id);
     const merged = mergeStatus(stored, status);
     if (merged === undefined) continue;
-    changes.push({ op: "put", kind: "taskStatus", record: merged });
+    changes.push({ op: "put", kind: "taskStatus", record: withFailureHistory(stored, merged, nowMs) });
     const event =
       stored?.state === merged.state &&
       stored.attempt === merged.attempt &&

@@ -299,6 +299,11 @@ export type TaskStatus = {
    * network health check fails.
    */
   readonly outage?: "exited" | "unhealthy";
+  /**
+   * The times of the last few crashes by the coordinator's clock, with the reason and output of the last failure. The
+   * coordinator sets this field, and agents omit it.
+   */
+  readonly failureHistory?: { readonly atMs: readonly WallMs[]; readonly reason: string; readonly lastOutput?: string };
 };
 
 // --- nodes

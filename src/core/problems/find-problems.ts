@@ -9,12 +9,15 @@ import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
 import type { JobRun } from "../model/job.ts";
+import type { UserToken } from "../model/records.ts";
 import { certificateProblems, type CertificateWithExpiry } from "./certificates.ts";
 import { controllerProblems } from "./controllers.ts";
+import { storageProblems, type StorageStatus } from "./coordinator.ts";
 import type { AgeOf } from "./data-advice.ts";
 import { type CoordinatorFacts, findRuntimeFailures, nodeProblems } from "./nodes.ts";
 import { compareProblems } from "./order.ts";
 import { jobProblems, serviceProblems, type ServiceRecords, serviceWarnings } from "./services.ts";
+import { tokenProblems } from "./tokens.ts";
 import { deletionProblems, volumeProblems } from "./volumes.ts";
 
 export type ClusterViews = CoordinatorFacts & {
@@ -26,6 +29,9 @@ export type ClusterViews = CoordinatorFacts & {
   readonly volumeDeletions: readonly VolumeDeletionView[];
   readonly certificates: readonly CertificateWithExpiry[];
   readonly controllers: readonly ControllerStatus[];
+  readonly storage: StorageStatus;
+  readonly tokens: readonly UserToken[];
+  readonly causingNodeOf: (problem: ClusterProblem) => ClusterProblem["causedByNode"];
   /** The tasks whose containers could not be started, including ended ones, which `tasks` omits. */
   readonly rejectedTasks?: readonly TaskView[];
   /** Stored records, for fields that the views of services and jobs omit. */
@@ -51,5 +57,12 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
     ...views.volumeDeletions.flatMap((deletion) => deletionProblems(deletion, views.volumes)),
     ...views.certificates.flatMap((certificate) => certificateProblems(certificate, nowMs)),
     ...views.controllers.flatMap(controllerProblems),
-  ].sort(compareProblems);
+    ...storageProblems(views.storage),
+    ...tokenProblems(views.tokens, nowMs),
+  ]
+    .map((problem) => {
+      const node = views.causingNodeOf(problem);
+      return node === undefined ? problem : { ...problem, causedByNode: { id: node.id, name: node.name } };
+    })
+    .sort(compareProblems);
 }

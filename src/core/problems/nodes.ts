@@ -5,6 +5,7 @@ import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import type { CoordinatorPause } from "../lease/acceptance.ts";
 import { conditionTexts, describeCondition, isReadOnlyDisk } from "../model/node-conditions.ts";
+import { lowDiskReason } from "./disks.ts";
 import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
 export type CoordinatorFacts = {
@@ -12,8 +13,6 @@ export type CoordinatorFacts = {
   readonly isFailoverSuspended: boolean;
   readonly coordinatorPauseOf: (nodeId: string) => CoordinatorPause | undefined;
 };
-
-const LOW_DISK_FRACTION = 0.05;
 
 const PROBLEM_BY_CONDITION = {
   disk: { kind: "node_disk_low", severity: "error", summary: "has a full or nearly full disk" },
@@ -24,7 +23,7 @@ const PROBLEM_BY_CONDITION = {
 
 /**
  * Returns the problems of a node. If the node is down, nothing else is reported, because its other data may be stale.
- * `rejectedTask` comes from `findRuntimeFailures`.
+ * A drained node is under maintenance, so it has a problem only if it affects the whole cluster. `rejectedTask` comes from `findRuntimeFailures`.
  */
 export function nodeProblems(
   node: NodeView,
@@ -34,6 +33,8 @@ export function nodeProblems(
   // The coordinator pauses (makes no changes) until enough nodes accept it. Nodes that were confirmed dead are not
   // counted.
   const pause = node.presence === "confirmed dead" ? undefined : coordinatorPauseOf(node.id);
+  const affectsCluster = node.refusal !== undefined || pause !== undefined || isFailoverSuspended;
+  if (node.availability === "drain" && !affectsCluster) return [];
   const down = refusalProblem(node, pause) ?? pausedProblem(node, pause) ?? downProblem(node, isFailoverSuspended);
   return (
     down === undefined
@@ -218,18 +219,19 @@ function runtimeProblem({ conditions }: NodeView, rejectedTask: TaskView | undef
 }
 
 /**
- * Warns about low disk space if the node's agent has not reported the `disk` condition. That happens in two cases: a
- * large disk falls below LOW_DISK_FRACTION before the condition is reported, and older agents report no conditions.
+ * Warns about low disk space before the node's agent reports the `disk` condition, which means that the disk is full.
+ * Both problems have the same ID.
  */
 function diskProblem({ measured: metrics, conditions = [] }: NodeView): ProblemDetails | undefined {
-  if (conditions.some(({ name }) => name === "disk")) return undefined;
-  if (metrics === undefined || metrics.diskFreeBytes >= metrics.diskTotalBytes * LOW_DISK_FRACTION) return undefined;
+  if (metrics === undefined || conditions.some(({ name }) => name === "disk")) return undefined;
+  const reason = lowDiskReason({ freeBytes: metrics.diskFreeBytes, totalBytes: metrics.diskTotalBytes });
+  if (reason === undefined) return undefined;
   return {
     kind: "node_disk_low",
     severity: "warning",
     summary: "has a nearly full disk",
-    reason: `less than ${LOW_DISK_FRACTION * 100} % of the disk is free`,
-    remedy: "Delete data on the host, or enlarge its disk.",
+    reason,
+    remedy: "Delete data on the host, or enlarge its disk. 'df -h' and 'docker system df' show the usage.",
   };
 }
 

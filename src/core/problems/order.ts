@@ -2,7 +2,16 @@
 
 import type { ClusterProblem } from "../../contract/status.ts";
 
-const SUBJECT_RANKS = { node: 0, controller: 1, service: 2, job: 3, volume: 4, certificate: 5 } as const;
+const SUBJECT_RANKS = {
+  coordinator: -1,
+  node: 0,
+  controller: 1,
+  service: 2,
+  job: 3,
+  volume: 4,
+  certificate: 5,
+  token: 6,
+} as const;
 
 /**
  * Sorts errors before warnings. Within each, nodes that refuse the coordinator come first, because they can stop the

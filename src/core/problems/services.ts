@@ -68,13 +68,13 @@ export function serviceWarnings({ service, version }: ServiceRecords, nowMs: num
  */
 export function serviceProblems(service: ServiceView): readonly ClusterProblem[] {
   if (service.problem === undefined) return [];
-  const { cause, reason, hint, taskId, missingLabel } = service.problem;
+  const { cause, reason, hint, taskId, missingLabel, isCrashLoop, hasFailedUpdate } = service.problem;
   const label = missingLabel && `${missingLabel.name}=${missingLabel.value}`;
   return [
     problemOf(subjectOf("service", service), {
       kind: "service_degraded",
       severity: service.healthy === 0 ? "error" : "warning",
-      summary: summaryOf(service),
+      summary: hasFailedUpdate === true ? failedUpdateSummaryOf(service) : summaryOf(service),
       reason,
       remedy:
         label === undefined
@@ -82,6 +82,8 @@ export function serviceProblems(service: ServiceView): readonly ClusterProblem[]
           : `Give a node the label ${label} (davit node label NODE ${label}), or deploy the service without this constraint.`,
       cause,
       ...(taskId === undefined ? {} : { taskId }),
+      ...(isCrashLoop === undefined ? {} : { isCrashLoop }),
+      ...(hasFailedUpdate === undefined ? {} : { hasFailedUpdate }),
     }),
   ];
 }
@@ -96,9 +98,15 @@ function asSentence(hint: string): string {
 function summaryOf({ healthy, desired, asleep, problem }: ServiceView): string {
   if (asleep === true && desired === 0) return "is scaled to zero and cannot start";
   if (problem?.cause === "replacement_blocked") return "cannot replace a task";
+  if (problem?.isCrashLoop === true && problem.cause === "exit") return "keeps crashing";
+  if (problem?.isCrashLoop === true && problem.cause === "health_check") return "keeps failing its health check";
   // The containers of a lost node may still run.
   if (healthy === 0) return problem?.cause === "node_lost" ? "has no task on a reachable node" : "does not run";
   return healthy < desired ? `has only ${healthy} of ${desired} healthy tasks` : "has a problem";
+}
+
+function failedUpdateSummaryOf(service: ServiceView): string {
+  return service.healthy < service.desired ? `${summaryOf(service)} after a failed update` : "has a failed update";
 }
 
 export function jobProblems(
@@ -108,26 +116,28 @@ export function jobProblems(
   dataHintOf: (taskId: string) => string | undefined,
 ): readonly ClusterProblem[] {
   const { name, active: activeRuns } = job;
-  // A run whose task cannot start may wait forever without failing.
-  const blockedTask = activeRuns.length === 0 ? undefined : tasks.find(isBlocked);
-  if (blockedTask !== undefined) {
-    const { id: taskId, state, reason } = blockedTask;
-    return [
-      problemOf(subjectOf("job", job), {
-        kind: "job_blocked",
-        severity: "warning",
-        summary: "cannot start a task",
-        reason,
-        remedy: asSentence(dataHintOf(taskId) ?? "correct the job, or give a node what the job needs"),
-        cause: state === "pending" ? "placement" : isImageFailure(reason) ? "image" : "container_start",
-        taskId,
-      }),
-    ];
-  }
   const sortedRuns = runs.toSorted((a, b) => a.number - b.number);
-  return [failedRunProblem(name, sortedRuns), skippedRunsProblem(name, sortedRuns), cancelledRunsProblem(sortedRuns)]
+  const blockedTask = activeRuns.length === 0 ? undefined : tasks.find(isBlocked);
+  const delays =
+    blockedTask === undefined
+      ? [skippedRunsProblem(name, sortedRuns), cancelledRunsProblem(sortedRuns)]
+      : [blockedTaskProblem(blockedTask, dataHintOf(blockedTask.id))];
+  return [failedRunProblem(name, sortedRuns), ...delays]
     .filter((details) => details !== undefined)
     .map((details) => problemOf(subjectOf("job", job), details));
+}
+
+/** Reports a task that cannot start. Its run may wait forever without failing. */
+function blockedTaskProblem({ id: taskId, state, reason }: TaskView, dataHint: string | undefined): ProblemDetails {
+  return {
+    kind: "job_blocked",
+    severity: "warning",
+    summary: "cannot start a task",
+    reason,
+    remedy: asSentence(dataHint ?? "correct the job, or give a node what the job needs"),
+    cause: state === "pending" ? "placement" : isImageFailure(reason) ? "image" : "container_start",
+    taskId,
+  };
 }
 
 /** Reports the last failed run, unless a later run has succeeded. */

@@ -33,13 +33,13 @@ const REMEDIES: Readonly<Record<FailureCause, readonly Remedy[]>> = {
   update_paused: [],
   ended: [],
   replacement_blocked: ["nodes"],
+  slow_start: PROGRAM_REMEDIES,
 };
 
-/**
- * The name of the page that shows a problem's subject. It is the plural of the subject's kind, such as "nodes".
- * Controllers have no page, so their problems appear only on the overview.
- */
-type Page = `${Exclude<ClusterProblem["subject"]["kind"], "controller">}s`;
+/** The kinds of subjects that have a page. The problems of other subjects appear only on the overview. */
+const KINDS_WITH_PAGE = ["node", "service", "job", "volume", "certificate"] as const;
+/** The name of the page that shows a problem's subject. It is the plural of the subject's kind, such as "nodes". */
+type Page = `${(typeof KINDS_WITH_PAGE)[number]}s`;
 
 type NoticesProps = { readonly cluster: Cluster; readonly page?: Page; readonly name?: string };
 
@@ -67,11 +67,8 @@ export function Notices({ cluster, page, name }: NoticesProps): VNode {
 }
 
 function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readonly problem: ClusterProblem }): VNode {
-  const {
-    kind,
-    subject: { name, kind: subjectKind },
-    summary,
-  } = problem;
+  const { kind, subject, summary, causedByNode } = problem;
+  const { name } = subject;
   const hasCause = kind === "service_degraded" || kind === "job_blocked";
   const task = hasCause ? cluster.tasks.get(problem.taskId ?? "") : undefined;
   const remedies = hasCause ? REMEDIES[problem.cause] : [];
@@ -82,11 +79,16 @@ function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readon
   return (
     <article class={`notice ${problemTone(problem)}`} aria-label={`Problem of ${name}`}>
       <p class="title">
-        {subjectKind === "controller" ? `Controller ${name}` : <Link page={`${subjectKind}s`} name={name} />} {summary}
+        <SubjectName subject={subject} /> {summary}
       </p>
       {reason !== "" && (
         <p>
           <b>Why:</b> {reason}
+        </p>
+      )}
+      {causedByNode && (
+        <p>
+          <b>Caused by:</b> node <Link page="nodes" name={causedByNode.name} />
         </p>
       )}
       {task?.lastOutput && <pre>{task.lastOutput.trimEnd().split("\n").slice(-OUTPUT_LINES).join("\n")}</pre>}
@@ -110,6 +112,12 @@ function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readon
       )}
     </article>
   );
+}
+
+function SubjectName({ subject: { kind, name } }: Pick<ClusterProblem, "subject">): VNode {
+  const kindWithPage = KINDS_WITH_PAGE.find((candidate) => candidate === kind);
+  if (kindWithPage !== undefined) return <Link page={`${kindWithPage}s`} name={name} />;
+  return <>{`${kind.charAt(0).toUpperCase()}${kind.slice(1)} ${name}`}</>;
 }
 
 function RemedyButton({ remedy, service }: { readonly remedy: Remedy; readonly service: ServiceView }): VNode | null {

@@ -1,0 +1,53 @@
+// Watches the coordinator's own storage for `davit status` and the metrics. It measures the free space of the data
+// directory. After a write has failed because the disk was full, it keeps testing whether the store can be written
+// again, because an idle cluster may have nothing else to write.
+
+import { DiskFullError } from "../core/model/errors.ts";
+import type { StorageStatus } from "../core/problems/coordinator.ts";
+import type { DiskSpace } from "../core/problems/disks.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "./controllers/controller.ts";
+
+export const STORAGE_CHECK_INTERVAL_MS = 10_000;
+
+type StorageControllerInput = {
+  readonly hostName: string;
+  readonly dataDir: string;
+  readonly measureDisk: (path: string) => Promise<DiskSpace>;
+  readonly queue: { readonly writeError: string | undefined };
+};
+
+export class StorageController extends Controller {
+  readonly #input: StorageControllerInput;
+  #disk: DiskSpace | undefined;
+
+  constructor(context: ControllerContext, input: StorageControllerInput) {
+    super(context, { name: "storage", retryMs: STORAGE_CHECK_INTERVAL_MS });
+    this.#input = input;
+  }
+
+  storageStatus(): StorageStatus {
+    const { hostName, dataDir, queue } = this.#input;
+    return { hostName, dataDir, disk: this.#disk, writeError: queue.writeError };
+  }
+
+  protected override async reconcile(): Promise<NextRunMs> {
+    const { measureDisk, dataDir, queue } = this.#input;
+    this.#disk = await measureDisk(dataDir);
+    if (queue.writeError !== undefined) await this.#testWrite();
+    return STORAGE_CHECK_INTERVAL_MS;
+  }
+
+  async #testWrite(): Promise<void> {
+    const event = {
+      type: "coordinator.store_recovered",
+      subject: { kind: "coordinator", id: "coordinator", name: this.#input.hostName },
+      message: "the coordinator can save changes again, after its disk was full",
+    };
+    try {
+      await this.context.queue.commit(() => ({ changes: [], events: [event], result: undefined }));
+    } catch (error) {
+      // The commit queue keeps this error, and it is already reported as a problem.
+      if (!(error instanceof DiskFullError)) throw error;
+    }
+  }
+}

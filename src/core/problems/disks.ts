@@ -1,0 +1,19 @@
+// Decides when the free space of a disk deserves a warning. Nodes and the coordinator share this rule. Pure.
+
+export type DiskSpace = { readonly freeBytes: number; readonly totalBytes: number };
+
+/** A disk is low below this fraction of free space, which leaves time to act before writes fail. */
+const LOW_FRACTION = 0.15;
+/** A large disk that has this much free space is low only below LARGE_DISK_LOW_FRACTION. */
+const AMPLE_FREE_BYTES = 20 * 1024 ** 3;
+const LARGE_DISK_LOW_FRACTION = 0.05;
+
+/** Returns the reason for a warning, or undefined if the disk has enough free space. */
+export function lowDiskReason({ freeBytes, totalBytes }: DiskSpace): string | undefined {
+  if (freeBytes >= totalBytes * (freeBytes < AMPLE_FREE_BYTES ? LOW_FRACTION : LARGE_DISK_LOW_FRACTION))
+    return undefined;
+  // Whole percents keep the text from changing with each measurement.
+  const percent = Math.floor((100 * freeBytes) / totalBytes);
+  const totalGiB = Number((totalBytes / 1024 ** 3).toPrecision(3));
+  return `${percent === 0 ? "less than 1" : percent} % of ${totalGiB} GiB is free`;
+}

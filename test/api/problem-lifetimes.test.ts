@@ -1,0 +1,196 @@
+// Tests when the problems of GET /v1/status begin and end, and which node they name as their cause. Notifications
+// depend on both.
+
+import { expect, onTestFinished, test } from "vitest";
+import type { ClusterProblem } from "../../src/contract/status.ts";
+import { withFailureHistory } from "../../src/core/facts/crash-loops.ts";
+import { DiskFullError } from "../../src/core/model/errors.ts";
+import type { Task, TaskStatus } from "../../src/core/model/records.ts";
+import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
+import { settle } from "../fakes/fake-clock.ts";
+import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { JOB } from "../fakes/world-model.ts";
+import { deploy, serve, type Serving } from "./serving.ts";
+
+const [MINUTE_MS, DAY_MS] = [60_000, 86_400_000];
+
+async function problemsOf({ client }: Serving): Promise<readonly ClusterProblem[]> {
+  return (await client("GET /v1/status")).problems;
+}
+
+/** Serves a cluster with the node n1, on which these services run. */
+async function serveShop(...services: readonly ServiceSpec[]): Promise<Serving> {
+  const serving = await serve();
+  serving.backend.model.node("n1");
+  await deploy(serving.client, stackOf("shop", services));
+  serving.backend.run(20_000);
+  return serving;
+}
+
+function liveTask({ backend }: Serving): Task {
+  return [...backend.model.state.task.values()].find(({ desired }) => desired === "running") ?? expect.fail("no task");
+}
+
+/** Stores an agent's report about the only live task, as the coordinator does. */
+function report(serving: Serving, changes: Partial<TaskStatus>): void {
+  const { state, nowMs } = serving.backend.model;
+  const { id } = liveTask(serving);
+  const reported = { id, state: "running", attempt: 1, reason: "", exhausted: false, stateAtMs: nowMs } as const;
+  state.taskStatus.set(id, withFailureHistory(state.taskStatus.get(id), { ...reported, ...changes }, nowMs));
+}
+
+const WEB = serviceOf("shop", "web", { replicas: 1 });
+const CRASH = { state: "failed", reason: "exit code 3" } as const;
+
+test.each([
+  [10_000, 3 * MINUTE_MS],
+  [5 * MINUTE_MS, 10 * MINUTE_MS],
+])(
+  "a task that crashes every %i ms is one problem with the last exit code, until it has run for %i ms",
+  async (intervalMs, recoveryMs) => {
+    const serving = await serveShop(WEB);
+    const { model } = serving.backend;
+    const seen: unknown[] = [];
+    for (let attempt = 1; attempt <= 6; attempt++) {
+      model.nowMs += intervalMs;
+      if (attempt > 3) seen.push(await problemsOf(serving));
+      report(serving, { ...CRASH, attempt });
+      if (attempt >= 3) seen.push(await problemsOf(serving));
+      report(serving, { attempt: attempt + 1, healthy: true });
+    }
+    const problem = {
+      id: `service_degraded:${liveTask(serving).serviceId}`,
+      summary: "keeps crashing",
+      reason: "shop_web.1: it has failed repeatedly. Last failure: exit code 3",
+      isCrashLoop: true,
+    };
+    expect(seen).toMatchObject(Array.from({ length: 7 }, () => [problem]));
+    model.nowMs += recoveryMs - 1_000;
+    expect(await problemsOf(serving)).toHaveLength(1);
+    model.nowMs += 1_000;
+    expect(await problemsOf(serving)).toEqual([]);
+  },
+);
+
+test("a crash loop goes on while a task without attempts left is replaced", async () => {
+  const serving = await serveShop(WEB);
+  const { model } = serving.backend;
+  const { id } = liveTask(serving);
+  for (const attempt of [1, 2, 3]) report(serving, { ...CRASH, attempt, exhausted: attempt === 3 });
+  model.planUntilIdle();
+  expect(await problemsOf(serving), "while the slot is empty").toMatchObject([{ isCrashLoop: true }]);
+  serving.backend.run(20_000);
+  expect(liveTask(serving).id).not.toBe(id);
+  expect(await problemsOf(serving), "while the replacement runs").toMatchObject([{ isCrashLoop: true }]);
+});
+
+test("crashes that are days apart, and failed image downloads, are no crash loop once the task runs", async () => {
+  const serving = await serveShop(WEB);
+  for (const attempt of [1, 2, 3, 4]) {
+    serving.backend.model.nowMs += DAY_MS;
+    report(serving, { ...CRASH, attempt });
+  }
+  for (const attempt of [5, 6, 7]) report(serving, { state: "rejected", reason: "image web:v1: timeout", attempt });
+  report(serving, { attempt: 8, healthy: true });
+  expect(await problemsOf(serving)).toEqual([]);
+});
+
+test("a task that neither fails nor becomes healthy is a problem after ten minutes", async () => {
+  const serving = await serveShop(WEB);
+  report(serving, { state: "preparing" });
+  serving.backend.model.nowMs += 9 * MINUTE_MS;
+  expect(await problemsOf(serving)).toEqual([]);
+  serving.backend.model.nowMs += 2 * MINUTE_MS;
+  expect(await problemsOf(serving)).toMatchObject([{ cause: "slow_start", summary: "does not run" }]);
+});
+
+test("an update that has failed and is paused is a problem until it is rolled back", async () => {
+  const serving = await serveShop(serviceOf("shop", "web"));
+  const { client, backend } = serving;
+  backend.model.broken.add("web:bad");
+  await client("POST /v1/services/{ref}/update", { ref: "shop_web", body: { image: "web:bad" } });
+  backend.run(30_000);
+  expect(await problemsOf(serving)).toMatchObject([
+    { hasFailedUpdate: true, summary: expect.stringContaining("a failed update") as unknown },
+  ]);
+  await client("POST /v1/services/{ref}/rollback", { ref: "shop_web", body: {} });
+  backend.run(30_000);
+  expect(await problemsOf(serving)).toEqual([]);
+});
+
+test("a failed job stays a problem while its next run cannot start", async () => {
+  const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
+  const job = { ...JOB, schedule: { cron: "*/10 * * * * *", timezone: "UTC" } };
+  const serving = await serveShop({ ...serviceOf("shop", "dump", { mode }), job });
+  report(serving, { ...CRASH, exhausted: true });
+  serving.backend.model.missing.add("web:v1");
+  serving.backend.run(12_000);
+  expect((await problemsOf(serving)).map(({ kind }) => kind)).toEqual(["job_blocked", "job_failed"]);
+});
+
+test("services that wait for a lost node name it as their cause, and a service with its own fault does not", async () => {
+  const constraints = [{ attribute: "node.hostname", operator: "==", value: "n1" }] as const;
+  const placement = { constraints, spreadOver: [], maxPerNode: 0, platforms: [] };
+  const services = [
+    serviceOf("shop", "db", { replicas: 1, volume: "shop_data" }),
+    serviceOf("shop", "pinned", { replicas: 30, template: { placement } }),
+    serviceOf("shop", "web", { replicas: 1, image: "web:bad" }),
+  ];
+  const serving = await serveShop(...services);
+  const { model } = serving.backend;
+  const [lostNode = expect.fail("no node")] = model.state.node.values();
+  model.broken.add("web:bad");
+  for (const name of ["n2", "n3"]) model.node(name);
+  model.lose(lostNode.id);
+  serving.backend.run(20_000);
+  const cause = { id: lostNode.id, name: "n1" };
+  expect((await problemsOf(serving)).map(({ subject, causedByNode }) => [subject.name, causedByNode])).toEqual([
+    ["n1", undefined],
+    ["shop_db", cause],
+    ["shop_pinned", cause],
+    ["shop_web", undefined],
+  ]);
+});
+
+test("a token is a problem from two weeks before it expires until it is revoked, unless it was created for a short time", async () => {
+  const serving = await serveShop(WEB);
+  const { client, backend } = serving;
+  await client("POST /v1/tokens", { body: { name: "ci", role: "deployer", stack: "shop" } });
+  backend.model.nowMs += 75 * DAY_MS;
+  await client("POST /v1/tokens", { body: { name: "guest", role: "viewer", expiresInSeconds: 3_600 } });
+  expect(await problemsOf(serving)).toEqual([]);
+  backend.model.nowMs += 2 * DAY_MS;
+  const [expiring] = await problemsOf(serving);
+  expect(expiring).toMatchObject({ kind: "token_expiring", subject: { kind: "token", name: "ci" } });
+  expect(expiring?.remedy).toContain("davit token create ci --role deployer --stack shop");
+  backend.model.nowMs += 14 * DAY_MS;
+  expect(await problemsOf(serving)).toMatchObject([{ id: expiring?.id, summary: "has expired" }]);
+  await client("DELETE /v1/tokens/{ref}", { ref: "ci" });
+  expect(await problemsOf(serving)).toEqual([]);
+});
+
+test("the coordinator's disk is a problem when it is nearly full and when a write fails, until space is freed", async () => {
+  const serving = await serveShop(WEB);
+  const { client, backend } = serving;
+  const { storageController, disk, file } = backend;
+  storageController.start();
+  onTestFinished(() => storageController.stop());
+  const kindsAfterCheck = async (): Promise<readonly string[]> => {
+    storageController.wake();
+    await settle();
+    return (await problemsOf(serving)).map(({ kind }) => kind);
+  };
+  expect(await kindsAfterCheck()).toEqual([]);
+  disk.freeBytes = disk.totalBytes / 10;
+  expect(await kindsAfterCheck()).toEqual(["coordinator_disk_low"]);
+  file.onSubmit = () => {
+    throw new DiskFullError("the disk is full");
+  };
+  await expect(client("POST /v1/services/{ref}/scale", { ref: "shop_web", body: { replicas: 2 } })).rejects.toThrow(
+    "the disk is full",
+  );
+  expect(await kindsAfterCheck()).toEqual(["coordinator_store_failing", "coordinator_disk_low"]);
+  file.onSubmit = () => undefined;
+  disk.freeBytes = disk.totalBytes / 2;
+  expect(await kindsAfterCheck()).toEqual([]);
+});
