@@ -20,6 +20,7 @@ import { jobHandlers } from "./jobs.ts";
 import { IdempotencyCache } from "./idempotency-cache.ts";
 import { NodeStreamLimits, RequestLimits } from "./limits.ts";
 import { nodeHandlers } from "./nodes.ts";
+import { notificationHandlers } from "./notifications.ts";
 import { OpenStreams } from "./open-streams.ts";
 import type { ApiOptions, ApiDependencies } from "./dependencies.ts";
 import { RequestBodyReader } from "./request-body.ts";
@@ -96,6 +97,7 @@ function createHandlers(deps: ApiDependencies): Handlers<Contract> {
     ...volumeBackupHandlers(deps),
     ...imageHandlers(deps),
     ...secretHandlers(deps),
+    ...notificationHandlers(deps),
     ...usageHandlers(deps),
     ...watchHandlers(deps),
   };

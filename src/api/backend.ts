@@ -21,6 +21,7 @@ import type { World } from "../core/model/world.ts";
 import type { StorageStatus } from "../core/problems/coordinator.ts";
 import type { TaskStreamRequest } from "../core/protocol/task-streams.ts";
 import type { InspectImageRequest, InspectImageResponse, ResolveImageResponse } from "../core/protocol/image-calls.ts";
+import type { NotificationBackend } from "./notification-backend.ts";
 import type { UsageBackend } from "./usage-backend.ts";
 import type { BlobStore } from "../images/blob-store.ts";
 
@@ -190,6 +191,8 @@ export interface Backend {
   volumeSnapshots(volume: Volume, viaNode: NodeId): Promise<readonly Snapshot[]>;
   /** Like `volumeSnapshots`, but for any repository and volume name, so the volume need not exist in the cluster. */
   sourceSnapshots(source: BackupSource, viaNode: NodeId): Promise<readonly Snapshot[]>;
+  /** The state of the notification channels, and the latest messages. */
+  readonly notifications: NotificationBackend;
   /** Resource usage of nodes, services and tasks. */
   readonly usage: UsageBackend;
   /**

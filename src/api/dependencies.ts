@@ -34,3 +34,11 @@ export type ApiDependencies = {
   readonly bodyReader: RequestBodyReader;
   readonly idempotencyCache: IdempotencyCache;
 };
+
+/** The dependencies of the views from which problems are found. The coordinator builds these views without a request. */
+export type ViewDependencies = {
+  readonly backend: Pick<
+    Backend,
+    "world" | "nowMs" | "nodeContact" | "jitterOf" | "controllers" | "storage" | "notifications"
+  >;
+};

@@ -17,7 +17,7 @@ import { collectTrafficStats, ingressStatsView } from "./ingress-stats.ts";
 import { renderMetrics } from "./metrics.ts";
 import type * as contract from "../contract/ingress.ts";
 import { summarizeService, serviceView } from "./services.ts";
-import type { ApiDependencies } from "./dependencies.ts";
+import type { ApiDependencies, ViewDependencies } from "./dependencies.ts";
 import { iso, optionalField } from "./view-helpers.ts";
 
 export function ingressHandlers(deps: ApiDependencies): Handlers<typeof contract> {
@@ -125,7 +125,7 @@ function ingressRouteViews(state: State): readonly IngressRouteView[] {
 }
 
 /** Returns all certificates, sorted by name. */
-export function certificateViews({ backend }: ApiDependencies): readonly CertificateView[] {
+export function certificateViews({ backend }: ViewDependencies): readonly CertificateView[] {
   return [...backend.world().state.certificate.values()]
     .map((record) => certificateView(record, (name) => backend.jitterOf(name)))
     .sort((a, b) => (a.name < b.name ? -1 : 1));

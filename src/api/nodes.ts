@@ -24,7 +24,7 @@ import { type Handlers, mutate, writeAuditEntry } from "./bind.ts";
 import type { Actor } from "./context.ts";
 import { asDavitError, problemOf } from "./errors.ts";
 import { type EventSink, eventStream } from "./event-stream.ts";
-import type { ApiDependencies } from "./dependencies.ts";
+import type { ApiDependencies, ViewDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/nodes.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 import { iso, optionalField } from "./view-helpers.ts";
@@ -45,14 +45,14 @@ function toView(deps: ApiDependencies, node: Node): NodeView {
   return firstView;
 }
 
-function toViews({ backend }: ApiDependencies, nodes: readonly Node[]): NodeView[] {
+function toViews({ backend }: ViewDependencies, nodes: readonly Node[]): NodeView[] {
   const world = backend.world();
   const tasks = tasksByNode(world, nodes);
   return nodes.map((node) => nodeView(world, node, backend.nodeContact(node.id), tasks.get(node.id) ?? []));
 }
 
 /** Returns all nodes, sorted by name. */
-export function nodeViews(deps: ApiDependencies): readonly NodeView[] {
+export function nodeViews(deps: ViewDependencies): readonly NodeView[] {
   return toViews(deps, [...deps.backend.world().state.node.values()]).sort(byName);
 }
 

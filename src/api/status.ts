@@ -13,7 +13,7 @@ import { taskDataHint } from "./data-hint.ts";
 import { certificateViews } from "./ingress.ts";
 import { jobViews } from "./jobs.ts";
 import { nodeViews } from "./nodes.ts";
-import type { ApiDependencies } from "./dependencies.ts";
+import type { ApiDependencies, ViewDependencies } from "./dependencies.ts";
 import { serviceViews } from "./services.ts";
 import { taskView } from "./tasks.ts";
 import { volumeDeletionViews } from "./volumes/volume-views.ts";
@@ -30,7 +30,7 @@ export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract>
   };
 }
 
-export function clusterViews(deps: ApiDependencies): ClusterViews {
+export function clusterViews(deps: ViewDependencies): ClusterViews {
   const world = deps.backend.world();
   const pauses = new Map(
     [...world.state.node.values()].map(({ id }) => [String(id), deps.backend.nodeContact(id).pause]),
@@ -51,6 +51,7 @@ export function clusterViews(deps: ApiDependencies): ClusterViews {
       ...view,
       notAfterMs: world.state.certificate.get(view.name)?.notAfterMs,
     })),
+    channels: deps.backend.notifications.channels(),
     controllers: deps.backend.controllers(),
     storage: deps.backend.storage(),
     tokens: [...world.state.userToken.values()],

@@ -15,6 +15,7 @@ import { IMAGE_COMMANDS } from "./image/commands.ts";
 import { INGRESS_COMMANDS } from "./ingress.ts";
 import { JOB_COMMANDS } from "./job.ts";
 import { NODE_COMMANDS } from "./node/commands.ts";
+import { NOTIFY_COMMANDS } from "./notify.ts";
 import { cp } from "./project/cp.ts";
 import { exec, run } from "./project/exec.ts";
 import { down, restart, start, stop } from "./project/lifecycle.ts";
@@ -123,6 +124,7 @@ function rootRoutes() {
       certificate: commandGroup("manage TLS certificates", CERTIFICATE_COMMANDS),
       image: commandGroup("send images to the cluster, without a registry", IMAGE_COMMANDS),
       registry: commandGroup("manage logins to image registries", REGISTRY_COMMANDS),
+      notify: commandGroup("send problems to a phone, a chat, e-mail or a webhook", NOTIFY_COMMANDS),
       token: commandGroup("manage tokens for remote access", TOKEN_COMMANDS),
       context: commandGroup("name several clusters, and choose among them", CONTEXT_COMMANDS),
       rebalance,

@@ -42,7 +42,9 @@ function messageOf(error: unknown, args: readonly string[]): string {
     return `${name} ${args.includes(name) ? "needs a value" : "is missing"}`;
   }
   if (error instanceof UnexpectedFlagError) return `${flagName(error.externalFlagName)} can be given only once`;
-  if (error instanceof UnexpectedPositionalError) return `unexpected argument '${error.input}'`;
+  // A URL may contain a password or a token.
+  if (error instanceof UnexpectedPositionalError)
+    return `unexpected argument '${error.input.replace(/:\/\/.*/s, "://…")}'`;
   if (error instanceof UnsatisfiedPositionalError) return `${missingArguments(error)} is missing`;
   return `invalid arguments: ${reasonOf(error)}`;
 }

@@ -52,6 +52,9 @@ export const certificateNames = createCompleter(async (client) =>
 export const registryHosts = createCompleter(async (client) =>
   (await client("GET /v1/registries")).map((registry) => registry.host),
 );
+export const channelNames = createCompleter(async (client) =>
+  (await client("GET /v1/notification-channels")).map(({ name }) => name),
+);
 /** Completes "SERVICE=" for `davit service scale`, where the replica count follows the equals sign. */
 export const serviceScalePrefixes = createCompleter(async (client) =>
   (await client("GET /v1/services")).map((service) => `${service.name}=`),

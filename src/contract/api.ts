@@ -8,6 +8,7 @@ import * as images from "./images.ts";
 import * as ingress from "./ingress.ts";
 import * as jobs from "./jobs.ts";
 import * as nodes from "./nodes.ts";
+import * as notifications from "./notifications.ts";
 import type { Infer } from "./infer.ts";
 import * as rollouts from "./rollouts.ts";
 import * as secrets from "./secrets.ts";
@@ -37,6 +38,7 @@ const CONTRACT = {
   ...volumes,
   ...backups,
   ...secrets,
+  ...notifications,
   ...usage,
   ...watch,
 };

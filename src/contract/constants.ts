@@ -5,6 +5,8 @@ export const NODE_CONDITIONS = ["engine", "disk", "memory", "mesh", "ingress"] a
 export const DEPENDENCY_CONDITIONS = ["service_started", "service_healthy", "service_completed_successfully"] as const;
 export const CONSTRAINT_OPERATORS = ["==", "!=", "in", "notin", "exists", "!exists", "<", "<=", ">", ">="] as const;
 export const PLACEMENT_STRATEGIES = ["spread", "binpack"] as const;
+export const NOTIFICATION_CHANNEL_KINDS = ["webhook", "ntfy", "slack", "discord", "telegram", "email", "ping"] as const;
+export type NotificationChannelKind = (typeof NOTIFICATION_CHANNEL_KINDS)[number];
 /** The timing fields of a health check, which can be overridden individually. */
 export const HEALTH_TIMING_FIELDS = ["intervalMs", "timeoutMs", "retries", "startPeriodMs", "startIntervalMs"] as const;
 

@@ -11,7 +11,7 @@ import { failureCauseSchema } from "./services.ts";
 
 const subjectSchema = z
   .object({
-    kind: z.enum(["node", "service", "job", "volume", "certificate", "controller", "coordinator", "token"]),
+    kind: z.enum(["node", "service", "job", "volume", "certificate", "controller", "coordinator", "token", "channel"]),
     id: text,
     name: text,
     stack: optional(text),
@@ -79,6 +79,7 @@ const clusterProblemSchema = z
     problemVariant("token_expiring", {}),
     problemVariant("coordinator_disk_low", {}),
     problemVariant("coordinator_store_failing", {}),
+    problemVariant("channel_failing", {}),
     problemVariant("controller_failing", { failures: integer }),
   ])
   .openapi("ClusterProblem");

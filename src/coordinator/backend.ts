@@ -74,6 +74,7 @@ export type BackendInput = {
   readonly blobs: Backend["blobs"];
   readonly backup: Backend["backup"];
   readonly recovery: Backend["recovery"];
+  readonly notifications: Backend["notifications"];
   readonly usage: Backend["usage"];
   readonly controllers: Backend["controllers"];
   readonly storage: Backend["storage"];
@@ -121,6 +122,7 @@ export function createBackend(input: BackendInput): Backend {
     blobs: input.blobs,
     backup: input.backup,
     recovery: input.recovery,
+    notifications: input.notifications,
     usage: input.usage,
     controllers: input.controllers,
     storage: input.storage,

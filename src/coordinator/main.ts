@@ -4,7 +4,9 @@
 import { existsSync, mkdirSync, statSync } from "node:fs";
 import { hostname } from "node:os";
 import { join } from "node:path";
+import type { Backend } from "../api/backend.ts";
 import { serveApi } from "../api/serve.ts";
+import { clusterViews } from "../api/status.ts";
 import { seal, unseal } from "../auth/seal.ts";
 import { createSecretSealer } from "../auth/secret-values.ts";
 import { createVerifier } from "../auth/verifier.ts";
@@ -16,6 +18,7 @@ import type { NodeStateReport } from "../core/model/node-state-report.ts";
 import { type Change, type Cluster, DEFAULT_MESH_PORT, type Node } from "../core/model/records.ts";
 import { parseCidr, renderCidr, servicePool } from "../core/model/subnets.ts";
 import type { State } from "../core/model/world.ts";
+import { findProblems } from "../core/problems/find-problems.ts";
 import { PROTOCOL_VERSION } from "../core/protocol/frames.ts";
 import { BlobStore } from "../images/blob-store.ts";
 import type { Log } from "../ports/log.ts";
@@ -34,6 +37,7 @@ import { assembleCoordinator, initializeState } from "./assemble.ts";
 import { type BackendInput, createBackend } from "./backend.ts";
 import { createBackups } from "./state-backups/backups.ts";
 import { createCertificateController, createJitter } from "./certificates/create-controller.ts";
+import type { ControllerContext } from "./controllers/controller.ts";
 import { ControllerRunner } from "./controllers/runner.ts";
 import { initialRecords, signerFactory, newIssuerKey } from "./keys/start-up.ts";
 import { ensureRecoveryKey, type RecoveryKey } from "./keys/recovery-key.ts";
@@ -41,6 +45,8 @@ import { checkDataDir, finalizeSecretKey, loadSecretKey } from "./keys/secret-ke
 import { createAgentBinaries } from "./nodes/agent-binary.ts";
 import { createHostOperations, openSshConnections } from "./host-operations.ts";
 import { installedCoordinatorWarning } from "./installed.ts";
+import { NotificationController } from "./notifications/notification-controller.ts";
+import { createSender } from "./notifications/sender.ts";
 import { readUpOptions, UP_HELP, type UpOptions } from "./options.ts";
 import { createRecovery } from "./state-backups/recovery.ts";
 import { AuditLogController } from "./audit-log-controller.ts";
@@ -212,7 +218,7 @@ async function loadState(store: Store, options: UpOptions, adapters: Adapters, f
     secretKey,
     random: adapters.random,
   });
-  return { secretKey, recoveryKey, ...initialized };
+  return { secretKey, recoveryKey, settings: loaded.settings, ...initialized };
 }
 
 /** Throws if an option differs from a setting that cannot change after the first start. */
@@ -304,23 +310,20 @@ function assemble(input: AssembleInput) {
     fetchCounters: (node) => hostOperations.calls.usage(node),
     file: createHistoryFile(options.dataDir),
   });
-  const storage = new StorageController(context, {
-    hostName: hostname(),
-    dataDir: options.dataDir,
-    measureDisk,
-    queue,
-  });
+  const { storage, notifications } = createMonitoring(input, context, () => backend);
+  const { controllers: hostControllers } = hostOperations;
   const runner = new ControllerRunner(
-    [...controllers, auditLog, usage, storage, certificates, ...hostOperations.controllers, recovery.controller],
+    [...controllers, auditLog, usage, storage, certificates, ...hostControllers, recovery.controller, notifications],
     adapters.log,
   );
-  const backend = createBackend({
+  const backend: Backend = createBackend({
     ...shared,
     ...auditStorage,
     ...hostOperations,
     queue,
     coordinator,
     usage,
+    notifications,
     auditLog,
     backup,
     recovery: recovery.view,
@@ -330,6 +333,31 @@ function assemble(input: AssembleInput) {
     jitterOf: createJitter(hasher),
   });
   return { backend, links, signer, trust, runner };
+}
+
+/**
+ * Creates the controllers that watch the coordinator's disk and report problems. Problems are read through the API's
+ * backend, which is created afterwards.
+ */
+function createMonitoring(input: AssembleInput, context: ControllerContext, backendOf: () => Backend) {
+  const { store, queue, settings, epoch, secretKey, options, adapters } = input;
+  const { clock, random } = adapters;
+  const storage = new StorageController(context, {
+    hostName: hostname(),
+    dataDir: options.dataDir,
+    measureDisk,
+    queue,
+  });
+  const notifications = new NotificationController(context, {
+    store,
+    settings,
+    epoch: epoch.epoch,
+    random,
+    problems: () => findProblems(clusterViews({ backend: backendOf() }), clock.nowMs()),
+    controllers: () => backendOf().controllers(),
+    send: createSender((sealed) => unseal(secretKey, sealed), clock),
+  });
+  return { storage, notifications };
 }
 
 /** Prints a new recovery key only on a terminal, because logs are stored and read by others. */

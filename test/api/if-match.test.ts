@@ -27,6 +27,7 @@ const REFS: Readonly<Record<string, string>> = {
   certificates: "mine",
   jobs: "shop_seed",
   nodes: "n1",
+  "notification-channels": "ntfy",
   registries: "registry.example.com",
   "removed-nodes": "n9",
   rollouts: "shop_web",
@@ -45,6 +46,7 @@ const BODIES: Readonly<Record<string, unknown>> = {
   createToken: { name: "x", role: "viewer" },
   deployStack: SHOP,
   addOneOffTemplate: SHOP,
+  addNotificationChannel: { kind: "ntfy", address: "http://127.0.0.1:1/ops" },
   forgetVolume: {},
   moveVolume: { node: "n1" },
   joinNode: {
@@ -104,6 +106,7 @@ describe("If-Match", () => {
     ).toEqual([
       "abandonRemovedNode",
       "addImage",
+      "addNotificationChannel",
       "addOneOffTemplate",
       "checkNode",
       "confirmUnknownHostDead",
@@ -113,7 +116,9 @@ describe("If-Match", () => {
       "putBlob",
       "rebalanceNodes",
       "removeImage",
+      "removeNotificationChannel",
       "searchSnapshots",
+      "testNotificationChannel",
     ]);
     expect(JSON.stringify(Object.values(backend.model.state).map((records) => [...records.values()]))).toBe(before);
   });

@@ -15,6 +15,7 @@ const NOTHING = {
   volumeDeletions: [],
   certificates: [],
   controllers: [],
+  channels: [],
 };
 const VOLUME: VolumeView = {
   id: "v",

@@ -5,7 +5,7 @@
 import { randomBytes } from "node:crypto";
 import { PassThrough, type Duplex } from "node:stream";
 import type { Backend, JoiningHost, TaskLogLine } from "../../src/api/backend.ts";
-import { seal } from "../../src/auth/seal.ts";
+import { seal, unseal } from "../../src/auth/seal.ts";
 import { createSecretSealer } from "../../src/auth/secret-values.ts";
 import { initializeState } from "../../src/coordinator/assemble.ts";
 import { type BackendInput, createBackend } from "../../src/coordinator/backend.ts";
@@ -14,6 +14,8 @@ import { createJitter } from "../../src/coordinator/certificates/create-controll
 import type { CommitQueue } from "../../src/coordinator/commit-queue.ts";
 import { StorageController } from "../../src/coordinator/storage-controller.ts";
 import { AuditLogController } from "../../src/coordinator/audit-log-controller.ts";
+import { NotificationController } from "../../src/coordinator/notifications/notification-controller.ts";
+import { createSender } from "../../src/coordinator/notifications/sender.ts";
 import type { PeerMeasurement } from "../../src/core/mesh/evaluate-peer.ts";
 import { clusterOf } from "../../src/core/facts/nodes.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
@@ -300,12 +302,23 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
     measureDisk,
     queue,
   });
+  // It is not started, so it sends only test messages.
+  const notifications = new NotificationController(context, {
+    store,
+    settings: loaded.settings,
+    epoch: epoch.epoch,
+    random,
+    problems: () => [],
+    controllers: () => [],
+    send: createSender((sealed) => unseal(secretKey, sealed), clock),
+  });
   const backend = createBackend({
     ...around.hosts,
     queue,
     store,
     coordinator,
     usage,
+    notifications,
     epoch: epoch.epoch,
     clock,
     random,

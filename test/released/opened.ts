@@ -88,6 +88,7 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
   const backend = createBackend({
     blobs: new BlobStore(join(dataDir, "images")),
     ...ports,
+    notifications: { channels: () => [], messages: () => [], test: () => Promise.resolve(undefined) },
     auditLog: refusals,
     backup: createBackups({ snapshot, secretKey, queue, chain, clock }),
     recovery: () => ({ key: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE", copies: [{ node: "n1" }] }),

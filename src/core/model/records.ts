@@ -15,6 +15,7 @@ import type { MeshEndpoint } from "./mesh-endpoint.ts";
 import type { ConfigFile } from "./mounts.ts";
 import type { Move } from "./move.ts";
 import type { NodeConditions } from "./node-conditions.ts";
+import type { NotificationChannel } from "./notification-channel.ts";
 import type { PublishedPort } from "./published-port.ts";
 import type { RegistryLogin } from "./registry-login.ts";
 import type { Secret, SecretValue } from "./secret.ts";
@@ -66,6 +67,8 @@ export type Cluster = {
   readonly uncheckedHosts?: readonly UncheckedHost[];
   /** Staging volumes (temporary volumes that receive copied data) that still have to be deleted. */
   readonly stagingLeftovers?: readonly StagingLeftover[];
+  /** Sorted by name. */
+  readonly notificationChannels?: readonly NotificationChannel[];
 };
 
 export const DEFAULT_MESH_PORT = 51_820;

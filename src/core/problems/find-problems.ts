@@ -4,6 +4,7 @@
 import type { ControllerStatus } from "../../contract/controllers.ts";
 import type { JobView } from "../../contract/jobs.ts";
 import type { NodeView } from "../../contract/nodes.ts";
+import type { NotificationChannelView } from "../../contract/notifications.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
@@ -11,6 +12,7 @@ import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
 import type { JobRun } from "../model/job.ts";
 import type { UserToken } from "../model/records.ts";
 import { certificateProblems, type CertificateWithExpiry } from "./certificates.ts";
+import { channelProblems } from "./channels.ts";
 import { controllerProblems } from "./controllers.ts";
 import { storageProblems, type StorageStatus } from "./coordinator.ts";
 import type { AgeOf } from "./data-advice.ts";
@@ -28,6 +30,7 @@ export type ClusterViews = CoordinatorFacts & {
   readonly volumes: readonly VolumeView[];
   readonly volumeDeletions: readonly VolumeDeletionView[];
   readonly certificates: readonly CertificateWithExpiry[];
+  readonly channels: readonly NotificationChannelView[];
   readonly controllers: readonly ControllerStatus[];
   readonly storage: StorageStatus;
   readonly tokens: readonly UserToken[];
@@ -56,6 +59,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
     ...views.volumes.flatMap((volume) => volumeProblems(volume, views.ageMsOf)),
     ...views.volumeDeletions.flatMap((deletion) => deletionProblems(deletion, views.volumes)),
     ...views.certificates.flatMap((certificate) => certificateProblems(certificate, nowMs)),
+    ...views.channels.flatMap(channelProblems),
     ...views.controllers.flatMap(controllerProblems),
     ...storageProblems(views.storage),
     ...tokenProblems(views.tokens, nowMs),

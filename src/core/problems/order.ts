@@ -11,6 +11,7 @@ const SUBJECT_RANKS = {
   volume: 4,
   certificate: 5,
   token: 6,
+  channel: 7,
 } as const;
 
 /**

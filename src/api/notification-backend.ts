@@ -1,0 +1,13 @@
+// Defines what the API needs from the coordinator for notifications. The channels themselves are changed by commands.
+
+import type { NotificationChannelView, NotificationView } from "../contract/notifications.ts";
+import type { NotificationChannel } from "../core/model/notification-channel.ts";
+
+export interface NotificationBackend {
+  /** Returns the channels with the result of their last attempts, sorted by name. */
+  channels(): readonly NotificationChannelView[];
+  /** Returns the latest messages, newest first. */
+  messages(): readonly NotificationView[];
+  /** Sends a test message or a ping now. Resolves with the reason if that fails. */
+  test(channel: NotificationChannel): Promise<string | undefined>;
+}

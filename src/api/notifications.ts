@@ -1,0 +1,59 @@
+// Handles the API endpoints for notification channels and sent messages. Addresses are sealed (encrypted) here, before
+// any command sees them, and are never returned.
+
+import { randomBytes } from "node:crypto";
+import type * as contract from "../contract/notifications.ts";
+import {
+  addNotificationChannel,
+  findNotificationChannel,
+  removeNotificationChannel,
+} from "../core/commands/notification-channels.ts";
+import { DavitError } from "../core/model/errors.ts";
+import { checkAddress } from "../core/notifications/address.ts";
+import { type Handlers, mutate } from "./bind.ts";
+import type { ApiDependencies } from "./dependencies.ts";
+import { stackLimitOf } from "./status.ts";
+import { iso, optionalField } from "./view-helpers.ts";
+
+/** Standard Webhooks allows 24 to 64 bytes. */
+const SIGNING_KEY_BYTES = 32;
+
+export function notificationHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  const { backend } = deps;
+  return {
+    "GET /v1/notification-channels": () => backend.notifications.channels(),
+    "POST /v1/notification-channels": async ({ body: { kind, address, name = kind, replace = false }, actor }) => {
+      checkAddress(kind, address);
+      const signingSecret =
+        kind === "webhook" ? `whsec_${randomBytes(SIGNING_KEY_BYTES).toString("base64")}` : undefined;
+      const channel = {
+        name,
+        kind,
+        sealedAddress: backend.seal(address),
+        ...optionalField("sealedSigningSecret", signingSecret && backend.seal(signingSecret)),
+      };
+      const { result } = await mutate(deps, actor, "channel.add", addNotificationChannel(channel, replace));
+      const pending = backend.notifications.channels().find((view) => view.name === name)?.pending ?? 0;
+      const createdAt = iso(result.createdAtMs);
+      return { name, kind, createdAt, state: "unused", pending, ...optionalField("signingSecret", signingSecret) };
+    },
+    "DELETE /v1/notification-channels/{name}": async ({ params, actor }) => {
+      await mutate(deps, actor, "channel.remove", removeNotificationChannel(params.name));
+      return undefined;
+    },
+    "POST /v1/notification-channels/{name}/test": async ({ params }) => {
+      const channel = findNotificationChannel(backend.world().state, params.name);
+      const error = await backend.notifications.test(channel);
+      return { channel: channel.name, ok: error === undefined, ...optionalField("error", error) };
+    },
+    "GET /v1/notifications": ({ actor }) => {
+      const stack = stackLimitOf(deps, actor);
+      if (stack === undefined) return backend.notifications.messages();
+      throw new DavitError(
+        "forbidden",
+        `permission denied: the token '${actor.name}' is for the stack ${stack}, but notifications are about the whole cluster`,
+        { hint: "davit status shows the problems of the stack" },
+      );
+    },
+  };
+}

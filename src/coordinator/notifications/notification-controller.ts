@@ -1,0 +1,175 @@
+// Reports the cluster's problems to the notification channels, and sends the pings. The rules are in
+// core/notifications. Their state is one setting in the store instead of records, so that saving it wakes no other
+// controller. A failed save stops the pings but no message: a full disk is when messages are needed most.
+
+import type { NotificationBackend } from "../../api/notification-backend.ts";
+import type { ControllerStatus } from "../../contract/controllers.ts";
+import type { NotificationChannelView, NotificationView } from "../../contract/notifications.ts";
+import type { ClusterProblem } from "../../contract/status.ts";
+import { notificationChannels } from "../../core/commands/notification-channels.ts";
+import { ID_BYTES, idFromBytes } from "../../core/model/ids.ts";
+import type { NotificationChannel } from "../../core/model/notification-channel.ts";
+import { type Message, testMessage } from "../../core/notifications/message.ts";
+import {
+  channelStatus,
+  enqueue,
+  isAttemptDue,
+  pendingMessages,
+  recordAttempt,
+  type SendFailure,
+} from "../../core/notifications/outbox.ts";
+import {
+  EMPTY_NOTIFICATION_STATE,
+  isControlLoopWorking,
+  type NotificationState,
+  planNotifications,
+} from "../../core/notifications/plan-notifications.ts";
+import type { Random } from "../../ports/random.ts";
+import type { LoadedState, Store } from "../../ports/store.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+
+const SETTING_NAME = "notifications";
+const CHECK_INTERVAL_MS = 5_000;
+/** A longer gap between two checks means that the process was suspended. It does not count as running time. */
+const MAX_CHECK_GAP_MS = 3 * CHECK_INTERVAL_MS;
+/** How often the state is saved while only the timers of problems advance. A crash delays a message by this much. */
+const SAVE_INTERVAL_MS = 30_000;
+/** How long a message waits for the store before it is sent unsaved. */
+const SAVE_TIMEOUT_MS = 5_000;
+
+/** Sends a message, or a ping if there is none. Resolves with undefined on success, and never rejects. */
+export type Send = (channel: NotificationChannel, message: Message | undefined) => Promise<SendFailure | undefined>;
+
+export type NotificationControllerInput = {
+  readonly store: Pick<Store, "putSetting">;
+  readonly settings: LoadedState["settings"];
+  readonly epoch: number;
+  readonly random: Random;
+  readonly problems: () => readonly ClusterProblem[];
+  readonly controllers: () => readonly ControllerStatus[];
+  readonly send: Send;
+};
+
+export class NotificationController extends Controller implements NotificationBackend {
+  readonly #input: NotificationControllerInput;
+  #state: NotificationState;
+  #saved: { readonly outboxJson: string; readonly atMs: number };
+  #lastCheckBootMs: number | undefined;
+  #lastSchedulerStatus: ControllerStatus | undefined;
+
+  constructor(context: ControllerContext, input: NotificationControllerInput) {
+    super(context, { name: "notifications", wakeOn: ({ kind }) => kind === "cluster", retryMs: CHECK_INTERVAL_MS });
+    this.#input = input;
+    const stored = input.settings.get(SETTING_NAME);
+    this.#state = stored === undefined ? EMPTY_NOTIFICATION_STATE : (JSON.parse(stored) as NotificationState);
+    this.#saved = { outboxJson: JSON.stringify(this.#state.outbox), atMs: this.#state.nowMs };
+  }
+
+  protected override reconcile(): NextRunMs {
+    const channels = notificationChannels(this.context.queue.state);
+    this.#observe(channels);
+    if (this.#hasUnsavedChanges()) this.jobs.run("save", () => this.#save());
+    const scheduler = this.#input.controllers().find(({ name }) => name === "scheduler");
+    const mayPing = isControlLoopWorking(scheduler, this.#lastSchedulerStatus);
+    this.#lastSchedulerStatus = scheduler;
+    const { outbox, nowMs } = this.#state;
+    for (const channel of channels.filter((candidate) => isAttemptDue(outbox, candidate, nowMs))) {
+      const [message] = pendingMessages(outbox, channel);
+      if (message !== undefined) this.jobs.run(channel.id, () => this.#deliver(channel, message));
+      else if (channel.kind === "ping" && mayPing) this.jobs.run(channel.id, () => this.#ping(channel));
+    }
+    return channels.length === 0 ? undefined : CHECK_INTERVAL_MS;
+  }
+
+  override async flush(): Promise<void> {
+    if (this.#state.tracked.length > 0 || this.#hasUnsavedChanges()) await this.#save();
+  }
+
+  channels(): readonly NotificationChannelView[] {
+    return notificationChannels(this.context.queue.state).map((channel) => ({
+      name: channel.name,
+      kind: channel.kind,
+      createdAt: new Date(channel.createdAtMs).toISOString(),
+      ...channelStatus(this.#state.outbox, channel),
+    }));
+  }
+
+  messages(): readonly NotificationView[] {
+    return this.#state.outbox.entries.toReversed().map(({ message, deliveries }) => {
+      const { id, createdAt, kind, severity, title, text } = message;
+      return { id, createdAt, kind, severity, title, text, deliveries };
+    });
+  }
+
+  async test(channel: NotificationChannel): Promise<string | undefined> {
+    const message = channel.kind === "ping" ? undefined : testMessage(this.#newMessageId(), this.#wallTime());
+    const failure = await this.#input.send(channel, message);
+    const { outbox, nowMs } = this.#state;
+    if (message !== undefined) this.#state = { ...this.#state, outbox: enqueue(outbox, message, [channel], nowMs) };
+    this.#record(channel, message, failure, true);
+    this.wake();
+    return failure?.reason;
+  }
+
+  #observe(channels: readonly NotificationChannel[]): void {
+    const { clock, queue } = this.context;
+    const bootMs = clock.bootMs();
+    const nowMs = this.#state.nowMs + Math.min(bootMs - (this.#lastCheckBootMs ?? bootMs), MAX_CHECK_GAP_MS);
+    this.#lastCheckBootMs = bootMs;
+    const drainedNodes = [...queue.state.node.values()].filter(({ availability }) => availability === "drain");
+    const observation = {
+      problems: channels.some(({ kind }) => kind !== "ping") ? this.#input.problems() : [],
+      drainedNodeIds: new Set(drainedNodes.map(({ id }) => id)),
+      nowMs,
+      now: this.#wallTime(),
+    };
+    this.#state = planNotifications(this.#state, observation, channels, () => this.#newMessageId());
+  }
+
+  #hasUnsavedChanges(): boolean {
+    const { outbox, tracked, nowMs } = this.#state;
+    if (tracked.length > 0 && nowMs - this.#saved.atMs >= SAVE_INTERVAL_MS) return true;
+    return JSON.stringify(outbox) !== this.#saved.outboxJson;
+  }
+
+  async #save(): Promise<undefined> {
+    const { store, epoch } = this.#input;
+    const state = this.#state;
+    await store.putSetting(epoch, SETTING_NAME, JSON.stringify(state));
+    this.#saved = { outboxJson: JSON.stringify(state.outbox), atMs: state.nowMs };
+  }
+
+  /** Saves the message first, so that a crash repeats it with the same ID. The job "save" reports a failure of that. */
+  async #deliver(channel: NotificationChannel, message: Message): Promise<undefined> {
+    await Promise.race([this.#save().catch(() => undefined), this.context.clock.sleep(SAVE_TIMEOUT_MS)]);
+    this.#record(channel, message, await this.#input.send(channel, message));
+  }
+
+  /** Pings only after the commit queue has answered and the store has written to the disk. */
+  async #ping(channel: NotificationChannel): Promise<undefined> {
+    await this.context.queue.commit(() => ({ changes: [], result: undefined }));
+    await this.#save();
+    this.#record(channel, undefined, await this.#input.send(channel, undefined));
+  }
+
+  #record(
+    channel: NotificationChannel,
+    message: Message | undefined,
+    failure: SendFailure | undefined,
+    isTest = false,
+  ): void {
+    const { outbox, nowMs } = this.#state;
+    if (failure !== undefined && failure.reason !== channelStatus(outbox, channel).error)
+      this.context.log.warn("cannot send to a notification channel", { channel: channel.name, reason: failure.reason });
+    const attempt = { channel, message, failure, nowMs, now: this.#wallTime() };
+    this.#state = { ...this.#state, outbox: recordAttempt(outbox, attempt, isTest) };
+  }
+
+  #newMessageId(): string {
+    return `msg_${idFromBytes(this.#input.random.bytes(ID_BYTES))}`;
+  }
+
+  #wallTime(): string {
+    return new Date(this.context.clock.nowMs()).toISOString();
+  }
+}

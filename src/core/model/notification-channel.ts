@@ -1,0 +1,17 @@
+// Defines a notification channel: a destination to which davit reports problems, or a URL that it pings. Channels are
+// stored in the cluster's record, which earlier releases keep unchanged, so they survive a downgrade. Pure.
+
+import type { NotificationChannelKind } from "../../contract/constants.ts";
+import type { WallMs } from "./ids.ts";
+
+export type NotificationChannel = {
+  /** Changes when the channel is replaced, so that the new address does not inherit the failures of the old one. */
+  readonly id: string;
+  /** Unique. */
+  readonly name: string;
+  readonly kind: NotificationChannelKind;
+  readonly sealedAddress: string;
+  /** Webhooks only. */
+  readonly sealedSigningSecret?: string;
+  readonly createdAtMs: WallMs;
+};

@@ -1,0 +1,148 @@
+// Decides which problems, and which ends of problems, are due for a message. The rules prevent false alarms and floods:
+// a problem must last, the consequences of a node's problem are listed under it, and a problem that comes and goes is
+// reported at most three times an hour. They use typed fields only, never texts. Pure.
+
+import type { ClusterProblem } from "../../contract/status.ts";
+import { HOUR_MS, MINUTE_MS, type Observation, type TrackedProblem } from "./tracked-problems.ts";
+
+/** How long a problem must last, and how long it must be gone. A failover takes much less. */
+const DEFAULT_DELAY_MS = MINUTE_MS;
+const DELAY_MS_BY_KIND: Partial<Record<ClusterProblem["kind"], number>> = {
+  // These are results, which waiting does not change.
+  job_failed: 0,
+  service_rolled_back: 0,
+  volume_backup_failed: 0,
+  // Users cause these on purpose, and need a message only if they forget them.
+  service_in_maintenance: HOUR_MS,
+  node_agent_outdated: HOUR_MS,
+};
+/** How long a flapping problem must be gone. */
+const FLAPPING_END_DELAY_MS = 10 * MINUTE_MS;
+/** A problem that is always too short for a message is flapping if it has occurred this often. */
+const MIN_FLAPPING_OCCURRENCES = 3;
+const REMINDER_INTERVAL_MS = 24 * HOUR_MS;
+
+/** `changed` means that a reported problem has become an error, or has outlasted the node problem that caused it. */
+type ReportKind = "new" | "flapping" | "changed" | "reminder" | "resolved";
+
+export type Report = {
+  readonly kind: ReportKind;
+  readonly entry: TrackedProblem;
+  /** For a node's problem: the problems that it causes. If it is resolved, those that have ended with it. */
+  readonly consequences: readonly TrackedProblem[];
+};
+
+/** Returns the reports that are due, problems before ends. */
+export function dueReports(tracked: readonly TrackedProblem[], observation: Observation): readonly Report[] {
+  const causes = findCauses(tracked, observation);
+  const causeOf = ({ isPresent, problem, reported }: TrackedProblem): TrackedProblem | undefined =>
+    causes.get((isPresent ? problem.causedByNode?.id : reported?.causeNodeId) ?? "");
+  const consequencesByCause = Map.groupBy(tracked, causeOf);
+  const reports = tracked.flatMap((entry): readonly Report[] => {
+    const kind = dueKind(entry, observation);
+    const cause = causeOf(entry);
+    if (kind === undefined || (cause !== undefined && !isLateOutage(entry, cause))) return [];
+    const consequences = consequencesByCause.get(entry) ?? [];
+    return [{ kind, entry, consequences: consequences.filter(({ isPresent }) => isPresent !== (kind === "resolved")) }];
+  });
+  const listed = new Set(reports.flatMap(({ consequences }) => consequences));
+  return reports
+    .filter(({ entry }) => !listed.has(entry))
+    .sort((a, b) => Number(a.kind === "resolved") - Number(b.kind === "resolved"));
+}
+
+/** Returns, by node ID, the problem under which the node's consequences are listed. */
+function findCauses(tracked: readonly TrackedProblem[], observation: Observation): ReadonlyMap<string, TrackedProblem> {
+  const candidates = tracked.filter(
+    (entry) =>
+      entry.problem.subject.kind === "node" &&
+      (entry.problem.severity === "error" || entry.problem.kind === "node_down") &&
+      (entry.isPresent || entry.reported !== undefined) &&
+      !isMuted(entry, observation),
+  );
+  // The first candidate of a node wins, because present problems come first.
+  return new Map(candidates.toReversed().map((entry) => [entry.problem.subject.id, entry]));
+}
+
+/** Whether a consequence is an error that began after its cause was reported, so that no message has mentioned it. */
+function isLateOutage({ isPresent, problem, reported }: TrackedProblem, cause: TrackedProblem): boolean {
+  return (
+    isPresent && problem.severity === "error" && reported?.severity !== "error" && cause.reported?.isFlapping === false
+  );
+}
+
+/** A user who has drained a node, or has confirmed that it is dead, knows about its problems. */
+function isMuted({ problem }: TrackedProblem, { drainedNodeIds }: Observation): boolean {
+  return (
+    drainedNodeIds.has(problem.subject.id) || (problem.kind === "node_down" && problem.presence === "confirmed dead")
+  );
+}
+
+function dueKind(entry: TrackedProblem, observation: Observation): ReportKind | undefined {
+  const { isPresent, reported } = entry;
+  const { nowMs } = observation;
+  if (reported !== undefined && !isPresent) return isEndDue(entry, nowMs) ? "resolved" : undefined;
+  if (isMuted(entry, observation)) return undefined;
+  if (reported === undefined) return firstReportKind(entry, nowMs);
+  const hasLasted = (sinceMs: number | undefined): boolean => nowMs - (sinceMs ?? nowMs) >= DEFAULT_DELAY_MS;
+  if (reported.severity === "warning" && hasLasted(entry.errorSinceMs)) return "changed";
+  if (reported.causeNodeId !== undefined && entry.problem.causedByNode === undefined && hasLasted(entry.sinceMs))
+    return "changed";
+  return nowMs - reported.atMs >= REMINDER_INTERVAL_MS ? "reminder" : undefined;
+}
+
+function delayMsOf(problem: ClusterProblem): number {
+  // Whatever a node causes may heal with the node.
+  if (problem.causedByNode !== undefined) return DEFAULT_DELAY_MS;
+  if (problem.kind === "service_degraded" && problem.hasFailedUpdate === true) return 0;
+  return DELAY_MS_BY_KIND[problem.kind] ?? DEFAULT_DELAY_MS;
+}
+
+function firstReportKind(entry: TrackedProblem, nowMs: number): ReportKind | undefined {
+  const { problem, isPresent, sinceMs, occurrences, recentReportsMs } = entry;
+  const delayMs = delayMsOf(problem);
+  if (isPresent && nowMs - sinceMs >= delayMs) return recentReportsMs.length === 0 ? "new" : "flapping";
+  const totalMs = occurrences.reduce((sum, { durationMs }) => sum + durationMs, 0);
+  const isRecent = isPresent || nowMs - sinceMs < DEFAULT_DELAY_MS;
+  return isRecent && occurrences.length >= MIN_FLAPPING_OCCURRENCES && totalMs >= delayMs ? "flapping" : undefined;
+}
+
+/**
+ * An end is reported only as the first or second message of an hour. That leaves the third one for the problem's
+ * return, so the limit of three never delays bad news.
+ */
+function isEndDue({ sinceMs, reported, recentReportsMs }: TrackedProblem, nowMs: number): boolean {
+  const delayMs = reported?.isFlapping === true ? FLAPPING_END_DELAY_MS : DEFAULT_DELAY_MS;
+  return nowMs - sinceMs >= delayMs && recentReportsMs.length < 2;
+}
+
+/** Records in the entries that a message with these reports was created. */
+export function markReported(
+  tracked: readonly TrackedProblem[],
+  reports: readonly Report[],
+  nowMs: number,
+): readonly TrackedProblem[] {
+  const updated = new Map<TrackedProblem, TrackedProblem>();
+  for (const { kind, entry, consequences } of reports) {
+    const isCounted = kind === "new" || kind === "flapping" || kind === "resolved";
+    const recentReportsMs = isCounted ? [...entry.recentReportsMs, nowMs] : entry.recentReportsMs;
+    updated.set(entry, { ...afterReport(entry, kind, nowMs), recentReportsMs });
+    for (const consequence of consequences)
+      updated.set(consequence, afterReport(consequence, kind === "resolved" ? kind : "new", nowMs));
+  }
+  return tracked.map((entry) => updated.get(entry) ?? entry);
+}
+
+function afterReport(entry: TrackedProblem, kind: ReportKind, nowMs: number): TrackedProblem {
+  const { problem, reported } = entry;
+  if (kind === "resolved") return { ...entry, reported: undefined, occurrences: [] };
+  return {
+    ...entry,
+    reported: {
+      atMs: nowMs,
+      severity: reported?.severity === "error" ? "error" : problem.severity,
+      isFlapping: kind === "flapping" || (kind === "changed" && reported?.isFlapping === true),
+      causeNodeId: problem.causedByNode?.id,
+    },
+  };
+}

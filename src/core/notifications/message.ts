@@ -1,0 +1,155 @@
+// Writes the message for a list of reports. It is plain text and fits every channel, so all channels get the same
+// words. What does not fit is counted at the end. Pure.
+
+import type { NotificationView } from "../../contract/notifications.ts";
+import type { ClusterProblem } from "../../contract/status.ts";
+import type { Report } from "./due-reports.ts";
+import type { TrackedProblem } from "./tracked-problems.ts";
+
+/**
+ * The limit for title and text together, in UTF-8 bytes. Discord takes 2,000 characters, which is the smallest limit of
+ * all channels.
+ */
+const MAX_MESSAGE_BYTES = 1_900;
+const MAX_HEADLINE_BYTES = 160;
+/** The limit for a reason or a remedy. One report with both, and with its consequences, must fit into a message. */
+const MAX_DETAIL_BYTES = 480;
+const MAX_CONSEQUENCES_BYTES = 1_000;
+/** Room for the line that counts what was left out. */
+const OMISSION_BYTES = 60;
+/** Standard Webhooks recommends bodies below 20 kB. */
+const MAX_PROBLEM_LIST_BYTES = 14_000;
+
+const PREFIX_BY_KIND = { new: "", flapping: "Flapping: ", changed: "", reminder: "Reminder: ", resolved: "Resolved: " };
+const FLAPPING_NOTE = "It comes and goes. davit reports its end when it has settled, which can take an hour.";
+
+/** A problem as programs get it in the body of a webhook. */
+type ProblemUpdate = Pick<ClusterProblem, "id" | "kind" | "severity" | "subject" | "summary" | "reason" | "remedy"> & {
+  readonly status: Report["kind"];
+  readonly startedAt: string;
+  /** The ID of the node problem that causes this one. */
+  readonly causedBy?: string;
+};
+
+export type Message = Omit<NotificationView, "deliveries"> & {
+  readonly problems: readonly ProblemUpdate[];
+  /** The number of problems that did not fit into `problems`. */
+  readonly omittedProblems: number;
+};
+
+export function testMessage(id: string, createdAt: string): Message {
+  const text = "This channel works. davit reports problems of the cluster here, and their end.";
+  return {
+    id,
+    createdAt,
+    kind: "test",
+    severity: "info",
+    title: "davit: test message",
+    text,
+    problems: [],
+    omittedProblems: 0,
+  };
+}
+
+/** `reports` must not be empty, and the most important one must come first. */
+export function composeMessage(id: string, createdAt: string, reports: readonly Report[]): Message {
+  const updates = reports.flatMap(problemUpdates);
+  const open = updates.filter(({ status }) => status !== "resolved");
+  const more = reports.length > 1 ? ` (and ${reports.length - 1} more)` : "";
+  const title = `davit: ${reports.slice(0, 1).map(reportHeadline).join("")}${more}`;
+  const problems = takeWhileFits(updates, MAX_PROBLEM_LIST_BYTES, (update) => JSON.stringify(update));
+  return {
+    id,
+    createdAt,
+    kind: open.length === 0 ? "resolved" : "problem",
+    severity: open.some(({ severity }) => severity === "error") ? "error" : open.length > 0 ? "warning" : "info",
+    title,
+    text: composeText(reports, MAX_MESSAGE_BYTES - byteLength(title) - OMISSION_BYTES),
+    problems,
+    omittedProblems: updates.length - problems.length,
+  };
+}
+
+/** Describes the first reports in full, and gives the others a line each as far as there is room. */
+function composeText(reports: readonly Report[], maxBytes: number): string {
+  const headlines = reports.map(reportHeadline);
+  const roomForHeadlines = Math.min(byteLength(headlines.slice(1).join("\n\n")), maxBytes / 4);
+  const described = reports.map((report) => describeReport(report, maxBytes - roomForHeadlines));
+  const full = described.slice(0, Math.max(1, takeWhileFits(described, maxBytes - roomForHeadlines, String).length));
+  const short = takeWhileFits(headlines.slice(full.length), maxBytes - byteLength(full.join("\n\n")), String);
+  const omitted = reports.length - full.length - short.length;
+  const rest = [...short, ...(omitted === 0 ? [] : [`and ${omitted} more: run davit status`])];
+  return [...full, ...(rest.length === 0 ? [] : [rest.join("\n")])].join("\n\n");
+}
+
+function describeReport(report: Report, maxBytes: number): string {
+  const { kind, entry, consequences } = report;
+  const { reason, remedy } = entry.problem;
+  const began = `${entry.startedAt.slice(0, "2026-01-31T00:00".length).replace("T", " ")} UTC`;
+  const lines =
+    kind === "resolved"
+      ? [reportHeadline(report), `This problem has ended. It began at ${began}.`]
+      : [
+          reportHeadline(report),
+          `Since: ${began}`,
+          ...(reason === "" ? [] : [`Reason: ${oneLine(reason, MAX_DETAIL_BYTES)}`]),
+          `Remedy: ${oneLine(remedy, MAX_DETAIL_BYTES)}`,
+          ...(kind === "flapping" ? [FLAPPING_NOTE] : []),
+        ];
+  if (consequences.length === 0) return lines.join("\n");
+  lines.push(kind === "resolved" ? "These have ended, too:" : "As a result:");
+  const roomBytes = Math.min(MAX_CONSEQUENCES_BYTES, maxBytes - byteLength(lines.join("\n")) - OMISSION_BYTES);
+  const listed = takeWhileFits(
+    consequences.map(({ problem }) => `- ${headline(problem)}`),
+    roomBytes,
+    String,
+  );
+  const omitted = consequences.length - listed.length;
+  return [...lines, ...listed, ...(omitted === 0 ? [] : [`- and ${omitted} more`])].join("\n");
+}
+
+function reportHeadline({ kind, entry }: Report): string {
+  return `${PREFIX_BY_KIND[kind]}${headline(entry.problem)}`;
+}
+
+function headline({ subject, summary }: ClusterProblem): string {
+  return oneLine(`${subject.kind} ${subject.name} ${summary}`, MAX_HEADLINE_BYTES);
+}
+
+function problemUpdates({ kind: status, entry, consequences }: Report): readonly ProblemUpdate[] {
+  const updateOf = ({ problem, startedAt }: TrackedProblem): ProblemUpdate => {
+    const { id, kind, severity, subject, summary } = problem;
+    const [reason, remedy] = [oneLine(problem.reason, MAX_DETAIL_BYTES), oneLine(problem.remedy, MAX_DETAIL_BYTES)];
+    return { id, kind, severity, subject, summary, reason, remedy, status, startedAt };
+  };
+  return [updateOf(entry), ...consequences.map((other) => ({ ...updateOf(other), causedBy: entry.problem.id }))];
+}
+
+/** Returns the first items whose texts fit into `maxBytes`, with two bytes after each. */
+function takeWhileFits<Item>(
+  items: readonly Item[],
+  maxBytes: number,
+  textOf: (item: Item) => string,
+): readonly Item[] {
+  let usedBytes = 0;
+  const end = items.findIndex((item) => (usedBytes += byteLength(textOf(item)) + 2) > maxBytes);
+  return end === -1 ? items : items.slice(0, end);
+}
+
+/**
+ * Makes one line of a text that users or programs have supplied. Line breaks and control characters become spaces, so
+ * that the text cannot pass for another problem or for a header.
+ */
+function oneLine(text: string, maxBytes: number): string {
+  const line = text
+    .toWellFormed()
+    .replace(/[\p{Cc}\p{Bidi_Control}\s]+/gu, " ")
+    .trim();
+  if (byteLength(line) <= maxBytes) return line;
+  const { read } = new TextEncoder().encodeInto(line, new Uint8Array(maxBytes - byteLength("…")));
+  return `${line.slice(0, read)}…`;
+}
+
+function byteLength(text: string): number {
+  return new TextEncoder().encode(text).length;
+}

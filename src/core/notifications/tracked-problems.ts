@@ -1,0 +1,99 @@
+// Follows each problem over time: since when it is present or absent, how often it has come back, and what davit has
+// reported about it. `due-reports.ts` decides from these entries when to send a message. Pure.
+//
+// All times in this folder that end in `Ms` are running time, which advances only while the coordinator runs. So
+// neither a restart nor a clock that is set makes a short problem look long.
+
+import type { ClusterProblem } from "../../contract/status.ts";
+
+export const MINUTE_MS = 60_000;
+export const HOUR_MS = 60 * MINUTE_MS;
+/** Short occurrences of a problem are counted over this time. */
+const OCCURRENCE_WINDOW_MS = 30 * MINUTE_MS;
+/** Limits the size of an entry. This many occurrences are enough to detect flapping. */
+const MAX_OCCURRENCES = 20;
+
+export type TrackedProblem = {
+  /** The problem as it was last seen. */
+  readonly problem: ClusterProblem;
+  readonly isPresent: boolean;
+  /** Since when the problem is present or absent. It restarts when the problem outlasts the node that caused it. */
+  readonly sinceMs: number;
+  /** The wall-clock time at which the problem began, for the text of messages. */
+  readonly startedAt: string;
+  /** Since when its severity is `error`. */
+  readonly errorSinceMs?: number | undefined;
+  /** The recent occurrences that have ended. */
+  readonly occurrences: readonly { readonly endedMs: number; readonly durationMs: number }[];
+  /** Set from the first message about the problem until the message about its end. */
+  readonly reported?: Reported | undefined;
+  /** When its beginning or its end was reported in the last hour. */
+  readonly recentReportsMs: readonly number[];
+};
+
+type Reported = {
+  readonly atMs: number;
+  /** The highest severity that was reported. */
+  readonly severity: ClusterProblem["severity"];
+  readonly isFlapping: boolean;
+  /** Set if the problem was reported as a consequence of this node's problem. */
+  readonly causeNodeId?: string | undefined;
+};
+
+export type Observation = {
+  readonly problems: readonly ClusterProblem[];
+  readonly drainedNodeIds: ReadonlySet<string>;
+  readonly nowMs: number;
+  /** The wall-clock time in ISO 8601. */
+  readonly now: string;
+};
+
+/** Updates the entries with the current problems. Present problems come first, in the order of the observation. */
+export function trackProblems(tracked: readonly TrackedProblem[], observation: Observation): readonly TrackedProblem[] {
+  const { problems, nowMs } = observation;
+  const entries = new Map(tracked.map((entry) => [entry.problem.id, dropOldHistory(entry, nowMs)]));
+  const presentIds = new Set(problems.map(({ id }) => id));
+  const downNodeIds = new Set(problems.filter(({ kind }) => kind === "node_down").map(({ subject }) => subject.id));
+  const absent = [...entries.values()]
+    .filter(({ problem }) => !presentIds.has(problem.id))
+    // The other problems of a node that is down are unknown, which does not mean that they have ended.
+    .map((entry) =>
+      entry.reported !== undefined && downNodeIds.has(entry.problem.subject.id)
+        ? { ...entry, isPresent: false, sinceMs: nowMs }
+        : markAbsent(entry, nowMs),
+    )
+    .filter((entry) => entry.reported !== undefined || entry.occurrences.length + entry.recentReportsMs.length > 0);
+  return [...problems.map((problem) => markPresent(entries.get(problem.id), problem, observation)), ...absent];
+}
+
+function markPresent(
+  entry: TrackedProblem | undefined,
+  problem: ClusterProblem,
+  { nowMs, now }: Observation,
+): TrackedProblem {
+  const errorSinceMs = problem.severity === "error" ? (entry?.errorSinceMs ?? nowMs) : undefined;
+  const fresh = { problem, isPresent: true, sinceMs: nowMs, startedAt: now, errorSinceMs };
+  if (entry === undefined) return { ...fresh, occurrences: [], recentReportsMs: [] };
+  if (!entry.isPresent) {
+    const isContinued = entry.reported !== undefined || entry.occurrences.length > 0;
+    return { ...entry, ...fresh, startedAt: isContinued ? entry.startedAt : now };
+  }
+  const hasOutlastedCause = entry.problem.causedByNode !== undefined && problem.causedByNode === undefined;
+  return { ...entry, problem, errorSinceMs, sinceMs: hasOutlastedCause ? nowMs : entry.sinceMs };
+}
+
+function markAbsent(entry: TrackedProblem, nowMs: number): TrackedProblem {
+  if (!entry.isPresent) return entry;
+  // An occurrence that a node caused counts for the node only.
+  const ended = entry.problem.causedByNode === undefined ? [{ endedMs: nowMs, durationMs: nowMs - entry.sinceMs }] : [];
+  const occurrences = [...entry.occurrences, ...ended].slice(-MAX_OCCURRENCES);
+  return { ...entry, isPresent: false, sinceMs: nowMs, errorSinceMs: undefined, occurrences };
+}
+
+function dropOldHistory(entry: TrackedProblem, nowMs: number): TrackedProblem {
+  return {
+    ...entry,
+    occurrences: entry.occurrences.filter(({ endedMs }) => nowMs - endedMs < OCCURRENCE_WINDOW_MS),
+    recentReportsMs: entry.recentReportsMs.filter((atMs) => nowMs - atMs < HOUR_MS),
+  };
+}

@@ -1,0 +1,18 @@
+// Reports a notification channel that keeps failing as a problem. Pure.
+
+import type { NotificationChannelView } from "../../contract/notifications.ts";
+import type { ClusterProblem } from "../../contract/status.ts";
+import { problemOf, subjectOf } from "./problem.ts";
+
+export function channelProblems({ name, kind, state, error = "" }: NotificationChannelView): readonly ClusterProblem[] {
+  if (state !== "failing") return [];
+  return [
+    problemOf(subjectOf("channel", { id: name, name }), {
+      kind: "channel_failing",
+      severity: "warning",
+      summary: kind === "ping" ? "does not accept pings" : "does not accept notifications",
+      reason: error,
+      remedy: `Remove the cause, then run davit notify test ${name}. To change the address, run davit notify add ${kind} --name ${name} --replace.`,
+    }),
+  ];
+}
