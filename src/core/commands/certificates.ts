@@ -55,12 +55,12 @@ export function putCertificate(name: string, certificate: SealedCertificate): Co
 export function removeCertificate(name: string): Command<Certificate> {
   return (state) => {
     const record = findCertificate(state, "remove", name);
-    const [usage] = routesUsing(state, name);
+    const usage = routesUsing(state, name).find(({ isExplicit }) => isExplicit);
     if (record.source !== "own")
       throw new DavitError("conflict", `cannot remove certificate ${name}: davit manages it, for ingress routes`, {
         hint: "davit removes it when no route uses it any more. To replace it now: davit certificate renew",
       });
-    if (usage !== undefined && usage.isExplicit)
+    if (usage !== undefined)
       throw new DavitError("in_use", `cannot remove certificate ${name}: ${usage.service} uses it for ${usage.host}`, {
         hint: "change the route's 'tls' setting first",
       });

@@ -140,6 +140,12 @@ describe("certificates", () => {
     expect(faults("a.example.com", "mini")).toContain("did you mean mine?");
   });
 
+  test("a certificate that a route names cannot be removed, even if an earlier route uses it only by its host name", () => {
+    const state = stateWith([{}, { host: "x.b.example.com", tls: { certificate: "a.example.com" } }]);
+    applyChanges(state, putCertificate("a.example.com", sealed)(state, CONTEXT).changes);
+    expect(() => removeCertificate("a.example.com")(state, CONTEXT)).toThrow("uses it for x.b.example.com");
+  });
+
   test("while a route uses a certificate, the certificate cannot be removed or replaced by one that does not cover the route's host", () => {
     const state = stateWith([{ tls: { certificate: "mine" } }]);
     applyChanges(state, putCertificate("mine", sealed)(state, CONTEXT).changes);
