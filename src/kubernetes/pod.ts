@@ -195,7 +195,9 @@ function hostAliasesOf(hosts: readonly string[], note: ServiceContext["note"]): 
   for (const host of hosts) {
     const splitIndex = host.indexOf(":");
     const [name, ip] = [host.slice(0, splitIndex).toLowerCase(), host.slice(splitIndex + 1)];
-    if (ip === "host-gateway" || !isSubdomain(name))
+    if (!isSubdomain(name))
+      note("extra_hosts", `'${name}' is not a valid host name in Kubernetes`, "use only letters, digits, - and dots");
+    else if (ip === "host-gateway")
       note(
         "extra_hosts",
         `'${host}' is not known before the pod is on its node`,

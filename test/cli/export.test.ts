@@ -89,6 +89,7 @@ describe("rejected exports", () => {
     ["a route to port 0", ["--ingress-host", "shop.example.org=web:0"], "is not valid for --ingress-host"],
     ["a route to a service that is not there", ["--ingress-host", "shop.example.org=wep"], "there is no service 'wep'"],
     ["a size that is none", ["--volume-size", "large"], "is not valid for --volume-size"],
+    ["a namespace with a dot", ["--namespace", "my.shop"], "is not a valid namespace in Kubernetes"],
     ["a namespace that is none", ["--namespace", "My Shop"], "is not a valid name in Kubernetes"],
     ["a way of publishing that there is not", ["--publish", "host"], "host"],
     ["a variable that no service has", ["--secret-env", "TOKEN"], "no service has such a variable"],

@@ -51,7 +51,7 @@ export const exportStack = buildCommand<Flags, [], CliContext>({
         brief: "export to Kubernetes (required: there is no other format)",
         default: false,
       },
-      namespace: { ...stringFlag("namespace of the resources", "NS"), parse: parseKubernetesName },
+      namespace: { ...stringFlag("namespace of the resources", "NS"), parse: parseNamespace },
       publish: {
         kind: "enum",
         values: ["load-balancer", "node-port", "cluster-ip"],
@@ -205,6 +205,14 @@ function parseRoute(value: string): IngressRoute {
       hint: "write HOST=SERVICE or HOST=SERVICE:PORT, such as shop.example.org=web:8080",
     });
   return { host: match[1] ?? "", service: match[2] ?? "", ...(match[3] === undefined ? {} : { port }) };
+}
+
+/** Unlike most names in Kubernetes, a namespace cannot contain dots. */
+function parseNamespace(value: string): string {
+  if (!value.includes(".")) return parseKubernetesName(value);
+  throw new DavitError("invalid_input", `'${value}' is not a valid namespace in Kubernetes`, {
+    hint: "replace the dots with -",
+  });
 }
 
 function parseKubernetesName(value: string): string {

@@ -7,7 +7,9 @@
 export function closestMatch(name: string, candidates: Iterable<string>, maxDistance = 2): string | undefined {
   let best: { readonly name: string; readonly distance: number } | undefined;
   for (const candidate of candidates) {
-    const distance = editDistance(name.slice(0, 40), candidate);
+    // This check also keeps a very long input from costing much time.
+    if (Math.abs(name.length - candidate.length) > maxDistance) continue;
+    const distance = editDistance(name, candidate);
     if (
       distance <= Math.min(maxDistance, Math.floor(candidate.length / 2)) &&
       (best === undefined || distance < best.distance)
