@@ -85,7 +85,7 @@ async function respondWithJson(
   handle: AnyHandler,
 ): Promise<Response> {
   // The cache key includes the scopes, because viewers see less than other roles.
-  const key = endpoint.isCached ? `${input.actor.scopes.join(" ")} ${pathOf(input.c.req.url)}` : undefined;
+  const key = endpoint.isCached ? `${input.actor.scopes.join(" ")} ${pathAndQueryOf(input.c.req.url)}` : undefined;
   const cached = key === undefined ? undefined : cache.get(key);
   if (cached !== undefined) return jsonResponse(cached.text, cached.etag, endpoint.status);
   const result = await handle(input);
@@ -216,7 +216,7 @@ function jsonResponse(text: string, etag: string | undefined, status: number): R
   return new Response(text, { status, headers });
 }
 
-function pathOf(url: string): string {
+function pathAndQueryOf(url: string): string {
   return url.slice(url.indexOf("/", url.indexOf("//") + 2));
 }
 

@@ -78,11 +78,12 @@ function hintForOldCopies({ state, presence }: World, volumes: readonly Volume[]
   const usableIds = [...state.node.values()]
     .filter(({ id, availability }) => availability === "active" && presence.get(id) === "ready")
     .map(({ id }) => id);
-  const obstacles = (located?.nodeIds ?? usableIds).map((nodeId) =>
+  // For each candidate node, find an unassigned volume that has an outdated copy there.
+  const blockingPins = (located?.nodeIds ?? usableIds).map((nodeId) =>
     pins.find(({ nodeIds, staleNodeIds }) => nodeIds.length === 0 && staleNodeIds.some((id) => id === nodeId)),
   );
-  const volume = obstacles[0]?.volume;
-  if (volume === undefined || obstacles.includes(undefined)) return undefined;
+  const volume = blockingPins[0]?.volume;
+  if (volume === undefined || blockingPins.includes(undefined)) return undefined;
   const { name } = volume;
   const [nodeId] = located?.nodeIds ?? [];
   if (located !== undefined && nodeId !== undefined) {

@@ -38,7 +38,10 @@ export class IdempotencyCache {
     this.#maxBytes = maxBytes;
   }
 
-  /** Returns the cached response, or runs `next` and caches its response. The request must already be authorized. */
+  /**
+   * Returns the cached response if there is one. Otherwise runs `next`, caches its response and returns undefined. The
+   * request must already be authorized.
+   */
   async handle(c: ApiContext, body: Uint8Array, next: () => Promise<void>): Promise<Response | undefined> {
     const key = c.req.header("idempotency-key");
     if (key === undefined || (c.req.method !== "POST" && c.req.method !== "PUT")) {

@@ -32,16 +32,17 @@ export async function withImageDigests<Result>(
   command: Command<Result>,
   pull = false,
 ): Promise<ResolvedCommand<Result>> {
-  const using =
+  const commandWith =
     (digestOf: DigestSource["digestOf"]): Command<Result> =>
     (state, context) =>
       command(state, { ...context, digests: { pull, digestOf } });
   const keyOf = ({ image, refresh }: DigestLookup): string => `${image} ${refresh}`;
   const lookups = new Map<string, DigestLookup>();
+  // The tags for which a service already has a digest.
   const pinnedImages = new Set<string>();
   // The dry run finds the tags, and rejects an invalid request before any registry is asked.
   backend.dryRun(
-    using((lookup, current) => {
+    commandWith((lookup, current) => {
       lookups.set(keyOf(lookup), lookup);
       if (current !== undefined) pinnedImages.add(lookup.image);
       return undefined;
@@ -66,7 +67,7 @@ export async function withImageDigests<Result>(
     if (pull || pinnedImages.has(lookup.image)) warnings.push(message);
   };
   await Promise.all([...lookups.values()].map(resolve));
-  return { command: using((lookup) => digests.get(keyOf(lookup))), warnings: warnings.toSorted() };
+  return { command: commandWith((lookup) => digests.get(keyOf(lookup))), warnings: warnings.toSorted() };
 }
 
 /** Compares the digest of each service with the digest that its tag has now. */
@@ -97,6 +98,7 @@ export async function checkImages(backend: Backend, stack: string | undefined): 
   return await Promise.all(views);
 }
 
+/** Unless `refresh` is set, the image that the nodes already have under the tag is preferred to the registry's. */
 async function resolveTag(backend: Backend, { image, refresh }: DigestLookup): Promise<ResolveImageResponse> {
   const { state, presence } = backend.world();
   const nodeIds = [...state.node.values()].map(({ id }) => id).filter((id) => presence.get(id) === "ready");

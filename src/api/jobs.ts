@@ -74,7 +74,7 @@ function authorizeJob(deps: ApiDependencies, actor: Actor, action: string, ref: 
   return service.id;
 }
 
-/** Returns all jobs, sorted by name. */
+/** Returns all jobs, sorted by name. The temporary jobs of `davit run` (`oneOffOf`) are left out. */
 export function jobViews(world: World, stack?: string): readonly JobView[] {
   return [...world.state.service.values()]
     .filter(

@@ -55,7 +55,7 @@ const USAGE_FAMILIES = [
 
 /**
  * Renders all metrics. In the ingress view, `figures` are the traffic statistics and `answers` are the response counts
- * by status class.
+ * by status class. If a node could not be queried, its `stats` or `reading` is a string that says why.
  */
 export function renderMetrics(
   world: World,

@@ -40,12 +40,12 @@ function findNode({ backend }: ApiDependencies, ref: string): Node {
 }
 
 function toView(deps: ApiDependencies, node: Node): NodeView {
-  const [firstView] = toViews(deps, [node]);
+  const [firstView] = viewsOfNodes(deps, [node]);
   invariant(firstView !== undefined, `no view of ${node.name}`);
   return firstView;
 }
 
-function toViews({ backend }: ViewDependencies, nodes: readonly Node[]): NodeView[] {
+function viewsOfNodes({ backend }: ViewDependencies, nodes: readonly Node[]): NodeView[] {
   const world = backend.world();
   const tasks = tasksByNode(world, nodes);
   return nodes.map((node) => nodeView(world, node, backend.nodeContact(node.id), tasks.get(node.id) ?? []));
@@ -53,7 +53,7 @@ function toViews({ backend }: ViewDependencies, nodes: readonly Node[]): NodeVie
 
 /** Returns all nodes, sorted by name. */
 export function nodeViews(deps: ViewDependencies): readonly NodeView[] {
-  return toViews(deps, [...deps.backend.world().state.node.values()]).sort(byName);
+  return viewsOfNodes(deps, [...deps.backend.world().state.node.values()]).sort(byName);
 }
 
 /** Returns the handlers that read, check or update existing nodes and answer with JSON. */
@@ -214,8 +214,8 @@ function tasksByNode(world: World, nodes: readonly Node[]): ReadonlyMap<string |
 }
 
 /**
- * Builds the view of one node. `tasks` are the tasks that should run on it. The fields `engineTrouble` and
- * `networkTrouble` hold error messages. `unseenSince` is when a lost node was last seen.
+ * Builds the view of one node. `tasks` are the tasks that should run on it. The field `engineTrouble` holds an error
+ * message. `refusal` says why the node refuses this coordinator. `unseenSince` is when a lost node was last seen.
  */
 function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonly Task[]): NodeView {
   const status = world.state.nodeStatus.get(node.id);

@@ -82,8 +82,9 @@ function preparationOf(world: World, serviceId: string): Preparation {
   const task = [...state.task.values()].find((one) => one.serviceId === serviceId && one.desired === "running");
   if (task === undefined) return { kind: "waiting" };
   if (task.waitReason !== undefined) {
-    const oldNodes = nodesWithoutOneOffs(state).map(({ name }) => name);
-    const upgradeHint = oldNodes.length === 0 ? "" : `; ${oldNodes.join(", ")} can run it only after davit upgrade`;
+    const outdatedNodes = nodesWithoutOneOffs(state).map(({ name }) => name);
+    const upgradeHint =
+      outdatedNodes.length === 0 ? "" : `; ${outdatedNodes.join(", ")} can run it only after davit upgrade`;
     return { kind: "failed", reason: `no node can run it: ${task.waitReason}${upgradeHint}` };
   }
   const status = state.taskStatus.get(task.id);

@@ -61,7 +61,10 @@ export class OpenStreams {
     return bytes > MAX_BUFFERED_BYTES;
   }
 
-  /** Returns an error if the token of an authenticated caller has become invalid, otherwise undefined. */
+  /**
+   * Returns an error if the caller's token has become invalid, otherwise undefined. Callers on the Unix socket
+   * ("socket") and anonymous callers ("anybody") have no token.
+   */
   tokenErrorOf({ id, name, scopes }: Actor): DavitError | undefined {
     if (id === "socket" || id === "anybody") return undefined;
     const record = this.#backend.world().state.userToken.get(id);

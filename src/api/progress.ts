@@ -151,7 +151,8 @@ function mayHaveContainer(world: World, task: Task): boolean {
 
 /**
  * Returns the outcome for a service that exists and is not a job. The rollout state "watching" is the monitor period
- * after all tasks are updated. `service.moves` are the unfinished task moves of a rebalance.
+ * after all tasks are updated. `live` lists the tasks that should run and are not being stopped. `service.moves` lists
+ * the unfinished task moves of a rebalance.
  */
 function serviceOutcome(
   world: World,
@@ -181,9 +182,9 @@ function serviceOutcome(
     return { state: "converging", done: false, ok: true, message: remainingMovesMessage(service.moves?.length ?? 0) };
   const blockedOutcome = dependencyOutcome(world, summary, tasks);
   if (blockedOutcome !== undefined) return blockedOutcome;
-  const deadEnd =
+  const permanentFailure =
     restartLoopOutcome(world, summary) ?? (isCurrentRollout ? finalFailureOutcome(world, summary, rollout) : undefined);
-  if (deadEnd !== undefined) return deadEnd;
+  if (permanentFailure !== undefined) return permanentFailure;
   const placementFailure = placementFailureMessage(world, summary);
   if (placementFailure !== undefined) {
     // A silent (unresponsive) node is not lost yet, and may still run the task.

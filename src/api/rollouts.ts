@@ -105,7 +105,7 @@ function rolloutViewOf(state: State, service: Service): RolloutView | undefined 
   };
 }
 
-/** Returns the progress of an unfinished rollout: `done` is the number of updated slots, and `of` is the total. */
+/** Returns the progress of an unfinished rollout: `done` is the number of updated replicas, and `of` is the total. */
 function progressOf({ progress, state }: Rollout): RolloutView["progress"] {
   if (progress === undefined || progress.total === 0 || state === "completed" || state === "rolled_back")
     return undefined;

@@ -66,7 +66,7 @@ const RULES: readonly Rule[] = [
     hint: PLACEMENT_HINT,
   },
   {
-    applies: (_, status) => hasWarning(status),
+    applies: (_, status) => isNotListening(status),
     cause: "not_listening",
     hint: "the task runs, but cannot be reached: correct the Compose file and deploy it again",
   },
@@ -277,14 +277,14 @@ function hasProblem(world: World, task: Task, liveTasks: readonly Task[]): boole
     return !liveTasks.some(
       (other) => other.slot === task.slot && other.waitsFor === undefined && !isOnLostNode(world, other),
     );
-  return isHealthy(world, task) ? hasWarning(world.state.taskStatus.get(task.id)) : !isCompleted(world.state, task);
+  return isHealthy(world, task) ? isNotListening(world.state.taskStatus.get(task.id)) : !isCompleted(world.state, task);
 }
 
 /**
  * Whether the task counts as healthy although its agent warns, in `reason`, that it is not listening. Returns false if
  * `unresizedTo` is set, because `reason` then describes a failed change of resource limits.
  */
-function hasWarning(status: TaskStatus | undefined): boolean {
+function isNotListening(status: TaskStatus | undefined): boolean {
   return status?.healthy === true && status.reason !== "" && status.unresizedTo === undefined;
 }
 

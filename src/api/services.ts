@@ -173,6 +173,7 @@ export type ServiceSummary = {
    */
   readonly serving: readonly Task[];
   readonly healthy: readonly Task[];
+  /** The number of tasks that the service should have. */
   readonly desired: number;
   /** True if the service has no live tasks, and no task is still stopping on a reachable node. */
   readonly isEmpty: boolean;
@@ -346,7 +347,7 @@ function versionView(version: ServiceVersion): ServiceVersionView {
   return { version: version.version, hash, templateHash, stable, createdAt: iso(version.createdAtMs), spec };
 }
 
-/** Returns all services, sorted by name. */
+/** Returns all services, sorted by name. The temporary jobs of `davit run` (`oneOffOf`) are left out. */
 export function serviceViews(world: World, nowMs: number, stack?: string): readonly ServiceView[] {
   const usage = lazyUsage(world);
   const tasks = tasksByService(world);

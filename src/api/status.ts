@@ -32,7 +32,8 @@ export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract>
 
 export function clusterViews(deps: ViewDependencies): ClusterViews {
   const world = deps.backend.world();
-  const pauses = new Map(
+  // `pause` is set while the coordinator has paused all changes, because too few nodes accept it.
+  const coordinatorPauses = new Map(
     [...world.state.node.values()].map(({ id }) => [String(id), deps.backend.nodeContact(id).pause]),
   );
   return {
@@ -58,7 +59,7 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
     causingNodeOf: (problem) => causingNodeOf(world, problem),
     coordinatorVersion: packageJson.version,
     isFailoverSuspended: world.failoverSuspended,
-    coordinatorPauseOf: (nodeId) => pauses.get(nodeId),
+    coordinatorPauseOf: (nodeId) => coordinatorPauses.get(nodeId),
     serviceRecords: [...world.state.service.values()].map((service) => ({
       service,
       version: currentVersion(world.state, service),

@@ -61,11 +61,13 @@ export function systemHandlers(deps: ApiDependencies): Handlers<typeof contract>
       const lastEventId = Number(c.req.header("last-event-id") ?? Number.NaN);
       const requestedSince = Number.isSafeInteger(lastEventId) ? lastEventId : query.since;
       const past = query.past ?? false;
+      // Read one event, only to learn the oldest and newest sequence numbers in the log.
       const page =
         requestedSince === undefined && !past && query.last === undefined
           ? undefined
           : await backend.events(requestedSince ?? 0, 1);
-      // Without an explicit start, send all stored events, or only the newest `query.last` of them.
+      // Without an explicit start, `last` selects the newest stored events, and `past` alone selects all of them. With
+      // neither, `since` stays undefined, and only new events are sent.
       const since =
         requestedSince ??
         (page === undefined ? undefined : Math.max(0, page.oldestSeq - 1, page.newestSeq - (query.last ?? Infinity)));
@@ -182,6 +184,7 @@ async function sendProgress(
   const sendUpdate = (): boolean => {
     const nowMs = backend.nowMs();
     const [world, revision] = [backend.world(), backend.revision()];
+    // `propagation` then adjusts the views of services whose new routes have not reached all nodes yet.
     const viewsBeforeRoutes = ids.map((id) =>
       applyGracePeriod(progressView(world, id, waitMonitor), unschedulableSince, nowMs),
     );

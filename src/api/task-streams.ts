@@ -1,5 +1,6 @@
 // Handles the WebSocket endpoints of `davit run`, `davit cp` and `davit port-forward`. As with `davit exec`, each
-// request needs permission to change the stack and is recorded in the audit log.
+// request needs permission to change the stack and is recorded in the audit log. A one-off is the temporary container
+// that `davit run` starts.
 
 import type * as contract from "../contract/task-streams.ts";
 import { createOneOff, createOneOffFrom } from "../core/commands/one-off.ts";

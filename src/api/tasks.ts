@@ -58,6 +58,7 @@ export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
         ...(workdir === undefined ? {} : { workingDir: workdir }),
         ...(env === undefined ? {} : { env: parseEnv(env) }),
       };
+      // An agent that is too old for one-off containers also cannot set variables for a command.
       if (env !== undefined && nodesWithoutOneOffs(backend.world().state).some(({ id }) => id === task.nodeId))
         throw new DavitError("not_supported", `the agent of ${view.node} is too old to set variables for a command`, {
           hint: "run davit upgrade, or prefix the command with 'env NAME=value'",
@@ -78,8 +79,7 @@ export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
 
 /**
  * Builds the view of one task. If the task's node is lost, `unseenSince` is when the node was last seen. `probeAnswer`
- * is the last health check response. `status.outage`, which `healthOf` reads, is a failure that the agent detected
- * while Docker was not responding.
+ * is the last health check response. `generic` has the IDs of the task's reserved resources, such as GPUs.
  */
 export function taskView(world: World, task: Task): TaskView {
   const { state } = world;
@@ -121,6 +121,7 @@ export function taskView(world: World, task: Task): TaskView {
   };
 }
 
+/** `status.outage` is a failure that the agent detected while Docker was not responding. */
 function healthOf(status: TaskStatus | undefined): boolean | undefined {
   return status?.state === "running" && status.outage === "unhealthy" ? false : status?.healthy;
 }
@@ -150,9 +151,9 @@ function reasonFor(world: World, task: Task, status: TaskStatus | undefined): st
       return `stops once it is out of the routes of ${laggingNodes.map((node) => describeLaggingNode(world, node)).join(", ")}`;
   }
   const reason = status?.reason ?? "";
-  const engine = hasTerminated(status) ? undefined : engineCondition(world.state, task.nodeId);
-  if (engine === undefined) return reason;
-  const engineReason = `${engine.reason} on ${world.state.node.get(task.nodeId ?? "")?.name}`;
+  const engineProblem = hasTerminated(status) ? undefined : engineCondition(world.state, task.nodeId);
+  if (engineProblem === undefined) return reason;
+  const engineReason = `${engineProblem.reason} on ${world.state.node.get(task.nodeId ?? "")?.name}`;
   return reason === "" ? engineReason : `${engineReason}; ${reason}`;
 }
 

@@ -147,7 +147,7 @@ function indexBy<Key extends string>(key: Key, items: readonly Record<Key, strin
 
 /**
  * Returns the changed and removed items of each list that differs. If `before` is undefined, returns every list, even
- * an empty one.
+ * an empty one. `set` holds the new and changed items, and `removed` holds the keys of the removed items.
  */
 function changesSince(
   before: Readonly<Record<string, KeyedList>> | undefined,

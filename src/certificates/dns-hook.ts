@@ -8,16 +8,16 @@ import type { DnsHook } from "../ports/certificate-issuer.ts";
 const HOOK_TIMEOUT_MS = 300_000;
 
 /** Returns a hook that runs `PROGRAM present|cleanup NAME VALUE` and kills it after `timeoutMs`. */
-export function createDnsHook(dnsHook: string, timeoutMs = HOOK_TIMEOUT_MS): DnsHook {
+export function createDnsHook(program: string, timeoutMs = HOOK_TIMEOUT_MS): DnsHook {
   return (action, name, value) =>
     new Promise((resolve, reject) => {
-      const child = spawn(dnsHook, [action, name, value], { stdio: ["ignore", "pipe", "pipe"] });
+      const child = spawn(program, [action, name, value], { stdio: ["ignore", "pipe", "pipe"] });
       let output = "";
       const appendOutput = (chunk: Buffer): void => void (output = (output + chunk.toString("utf8")).slice(-2_000));
       child.stdout.on("data", appendOutput);
       child.stderr.on("data", appendOutput);
       const fail = (reason: string): void =>
-        reject(new DavitError("unavailable", `prove ${name} by DNS: ${dnsHook} ${action}: ${reason}`));
+        reject(new DavitError("unavailable", `prove ${name} by DNS: ${program} ${action}: ${reason}`));
       const timer = setTimeout(() => {
         child.kill("SIGKILL");
         // A child process of the hook may survive and keep these pipes open, so close them instead of waiting for it.

@@ -82,8 +82,8 @@ export function moveGlobalFlags(args: readonly string[]): readonly string[] {
   const moved: (readonly [flag: string, value: string])[] = [];
   let index = 0;
   for (;;) {
-    const [typed = "", inlineValue] = splitFlag(args[index] ?? "");
-    const flag = GLOBAL_FLAGS.get(typed);
+    const [flagAsTyped = "", inlineValue] = splitFlag(args[index] ?? "");
+    const flag = GLOBAL_FLAGS.get(flagAsTyped);
     if (flag === undefined) break;
     moved.push([flag, inlineValue ?? args[index + 1] ?? ""]);
     index += inlineValue === undefined ? 2 : 1;

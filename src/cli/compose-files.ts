@@ -167,12 +167,12 @@ export async function findStackName(context: CliContext, flags: ComposeFlags): P
 }
 
 /**
- * If this folder's Compose file names a cluster, that cluster becomes the default for every command. The user then need
- * not add `--context` to the commands that davit suggests in its hints.
+ * If this folder's Compose file names a cluster in `x-davit.context`, that cluster becomes the default for every
+ * command. The user then need not add `--context` to the commands that davit suggests in its hints.
  */
 export async function preferFolderContext(context: CliContext): Promise<void> {
   try {
-    // Most users have no contexts, and their commands need not load the Compose parser.
+    // Most users have no saved clusters (contexts), and their commands need not load the Compose parser.
     if (readContexts(context.env).contexts.length === 0 || context.env["COMPOSE_FILE"] === "-") return;
     const source = await readInput(context, {});
     if (source === undefined) return;
@@ -188,7 +188,7 @@ export async function hasComposeFile(context: CliContext, flags: ComposeFlags): 
   return (await readInput(context, flags)) !== undefined;
 }
 
-/** If this folder's Compose file has the service, applies the file's context and returns the stack's name. */
+/** If this folder's Compose file has the service, selects the file's cluster and returns the stack's name. */
 export async function findStackWithService(context: CliContext, serviceKey: string): Promise<string | undefined> {
   const source = await readInput(context, {});
   if (source === undefined) return undefined;

@@ -1,5 +1,6 @@
 // Defines the exit codes of commands and maps errors to them. They are documented in docs/cli.md. `notConverged` means
-// that a task could not be placed or a rollout failed. Pure.
+// that a task could not be placed or a rollout failed. `detached` means that the user stopped waiting with Ctrl-C.
+// Pure.
 
 import type { ErrorCode } from "../core/model/errors.ts";
 

@@ -130,8 +130,8 @@ const jobHistory = buildCommand<{ readonly json: boolean }, [string], CliContext
 });
 
 /**
- * Renders the table of runs. `wanted` is the number of tasks that must complete. `missed` is the number of scheduled
- * times that were missed. If it is 3, the CAUSE column shows "scheduled, for 3 more".
+ * Renders the table of runs. `wanted` is the number of tasks that must complete. `missed` counts the earlier scheduled
+ * times that passed without a run. If it is 3, the CAUSE column shows "scheduled, for 3 more".
  */
 export function renderRuns(runs: readonly RunView[], nowMs: number): string {
   const rows = runs.map((run) => [

@@ -1,7 +1,7 @@
-// Helpers for commands that wait. `poll` repeats a request until the result is final or the timeout expires.
-// `waitForChange` also prints progress lines and retries while the coordinator restarts. There, Ctrl-C stops the
-// waiting but not the operation. The code in `wait.ts` reads a stream instead of polling, but shares the Ctrl-C and
-// retry helpers.
+// Helpers for commands that wait. `poll` repeats a request until `isDone` accepts the result or the timeout expires.
+// `waitForChange` also prints progress lines and retries while the coordinator restarts. In `waitForChange`, Ctrl-C
+// stops the waiting but not the operation. The code in `wait.ts` reads a stream instead of polling, but shares the
+// Ctrl-C and retry helpers.
 
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { type CliContext, printInfo, delay } from "./context.ts";
@@ -18,7 +18,7 @@ type PollOptions<Value> = {
   readonly timeoutMs: number;
 };
 
-/** Reads until the value is final, the timeout expires or the signal aborts. Returns the last value. */
+/** Reads until `isDone` is true, the timeout expires or the signal aborts. Returns the last value. */
 export async function poll<Value>(
   context: CliContext,
   { read, isDone, timeoutMs }: PollOptions<Value>,
@@ -43,7 +43,7 @@ type BackgroundOperation = {
 
 type WaitForChangeOptions<Value> = PollOptions<Value> &
   BackgroundOperation & {
-    /** Returns the progress line for a value that is not final. The line is printed when it changes. */
+    /** Returns the progress line while the operation is not done. The line is printed when it changes. */
     readonly describe?: (value: Value) => string | undefined;
   };
 
@@ -76,10 +76,10 @@ export async function waitForChange<Value extends object>(
       return undefined;
     }
   };
-  const isFinal = (value: Value | undefined): boolean =>
+  const shouldStop = (value: Value | undefined): boolean =>
     value !== undefined && (isDone(value) || context.nowMs() >= deadlineMs);
   try {
-    const lastValue = await poll(context, { read, isDone: isFinal, timeoutMs: Infinity }, abort.signal);
+    const lastValue = await poll(context, { read, isDone: shouldStop, timeoutMs: Infinity }, abort.signal);
     if (lastValue !== undefined && (isDone(lastValue) || !abort.signal.aborted)) return lastValue;
   } finally {
     removeInterruptListener();

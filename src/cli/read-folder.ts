@@ -24,6 +24,7 @@ type ScannedEntry = { readonly path: string; readonly stats: Stats };
  * "failed". Never throws.
  */
 export function readFolder(folder: string): FolderContents {
+  // The path that is being read, for the error result.
   let path = "";
   try {
     const skippedPaths: string[] = [];
@@ -48,6 +49,7 @@ export function readFolder(folder: string): FolderContents {
         if (exceededLimit !== undefined) return { kind: "large", reason: exceededLimit };
       }
     }
+    // A folder that contains only placeholder files counts as empty.
     const includedEntries = scannedEntries.every(({ path: entry }) => entry === FOLDER_ROOT || PLACEHOLDERS.has(entry))
       ? []
       : scannedEntries;

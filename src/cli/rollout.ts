@@ -50,7 +50,10 @@ export function renderRollouts(rollouts: readonly RolloutView[], nowMs: number):
   return renderTable(["SERVICE", "CHANGE", "STRATEGY", "STATE", "DONE", "STARTED", "MESSAGE"], rows);
 }
 
-/** Returns the rollout's message, followed by when its next step happens or which command continues it. */
+/**
+ * Returns the rollout's message, followed by when its next step happens or which command continues it. `keptUntil` is
+ * the time until which the old tasks are kept for a rollback.
+ */
 function describeNextStep(rollout: RolloutView, nowMs: number): string {
   const { message, service, waitsForPromotion, promotesAt, keptUntil } = rollout;
   if (waitsForPromotion) return `${message}: davit rollout promote ${service}`;

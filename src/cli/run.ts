@@ -14,9 +14,9 @@ import { sanitize, sanitizeKeepingColors } from "./render/sanitize.ts";
 import { renderError, renderErrorAsJson } from "./render/error.ts";
 
 export type RunOptions = {
-  /** Creates the context for the values of --host and --context. */
+  /** Creates the `CliContext` for the cluster that the flags `--host` and `--context` select. */
   readonly contextFor: (flags: ClusterFlags) => CliContext;
-  /** Prints errors that occur before a context exists. */
+  /** Prints errors that occur before a `CliContext` exists. */
   readonly writeError: (text: string) => void;
   /** Print stack traces of errors. */
   readonly withStack: boolean;
@@ -35,6 +35,7 @@ export async function runCommandLine(argv: readonly string[], options: RunOption
       context.process.stdout.write(await options.helpOfUp());
       return EXIT.ok;
     }
+    // The cluster named in this folder's Compose file becomes the default, except for `davit context`.
     if (args[0] !== "context") await preferFolderContext(context);
     await run(buildCli({ withStack: options.withStack, asJson: wantsJson, args }), args, context);
     return exitCodeOfRun(context.process.exitCode);
@@ -53,6 +54,7 @@ function withSanitizedOutput(context: CliContext): CliContext {
     ...context,
     process: { stdout: sanitizedStream("stdout"), stderr: sanitizedStream("stderr"), exitCode: null },
     ask: (question, options) => {
+      // If the user may have several clusters, the question starts with the one that this command uses.
       const cluster = context.cluster.used;
       const prefix = cluster !== undefined && isOneOfSeveral(cluster) ? `[${cluster.name ?? cluster.host}] ` : "";
       return context.ask(sanitize(prefix + question), options);

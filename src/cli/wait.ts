@@ -180,11 +180,11 @@ async function requireExpectedVersions(context: CliContext, services: readonly A
 
 function laterChange(
   expected: Pick<ServiceView, "version" | "mode">,
-  now: ServiceView | undefined,
+  current: ServiceView | undefined,
 ): string | undefined {
-  if (now === undefined) return "it was removed";
-  if (now.version !== expected.version) return `it was changed to version ${now.version}`;
-  return isScaledToZero(now.mode) && !isScaledToZero(expected.mode) ? "it was scaled to 0" : undefined;
+  if (current === undefined) return "it was removed";
+  if (current.version !== expected.version) return `it was changed to version ${current.version}`;
+  return isScaledToZero(current.mode) && !isScaledToZero(expected.mode) ? "it was scaled to 0" : undefined;
 }
 
 function isScaledToZero(mode: ServiceView["mode"]): boolean {

@@ -18,6 +18,7 @@ export type ClientTarget =
   | {
       readonly kind: "dial";
       readonly dial: () => Promise<Duplex>;
+      /** The coordinator's address, for error messages. */
       readonly target: string;
       readonly token?: string;
     };

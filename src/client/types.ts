@@ -92,7 +92,7 @@ export interface DavitClient extends CallRoute {
   connect(ref: string, port: number): Promise<ExecStream>;
   /**
    * Yields the progress of the services on each change, until all are done. It takes ids, so that removed services can
-   * be followed too.
+   * be followed too. With `waitMonitor`, it also waits for the monitoring period that follows an update.
    */
   progress(
     serviceIds: readonly string[],

@@ -64,6 +64,7 @@ export function openWebSocket(socket: Duplex, head: Uint8Array, events: WebSocke
   return {
     send: (bytes) => send(OPCODE.binary, bytes),
     close: () => {
+      // The two bytes are the status code 1000, a normal closure.
       send(OPCODE.close, new Uint8Array([3, 232]));
       finish("");
     },

@@ -35,10 +35,10 @@ export function renderWarnings(warnings: readonly Problem[]): readonly string[] 
 }
 
 /** Whether the problem only follows from a failed interpolation, which leaves the value empty. */
-function isFollowUpError(problem: Problem, { interpolationErrors: unfilled }: VariableTrail): boolean {
-  if (unfilled.size === 0 || unfilled.has(problem)) return false;
+function isFollowUpError(problem: Problem, { interpolationErrors }: VariableTrail): boolean {
+  if (interpolationErrors.size === 0 || interpolationErrors.has(problem)) return false;
   const location = locationKey(problem.at);
-  for (const { at, path } of unfilled)
+  for (const { at, path } of interpolationErrors)
     if (locationKey(at) === location || path === problem.path || parentOf(path) === problem.path) return true;
   return false;
 }
@@ -47,12 +47,9 @@ function parentOf(path: string): string {
   return path.replace(/(\.[^.[]*|\[\d+\])$/, "");
 }
 
-function withUnsetVariables(
-  problem: Problem,
-  { unsetVariables: unset, interpolationErrors: unfilled }: VariableTrail,
-): Problem {
-  const names = unset.get(locationKey(problem.at));
-  if (names === undefined || unfilled.has(problem)) return problem;
+function withUnsetVariables(problem: Problem, { unsetVariables, interpolationErrors }: VariableTrail): Problem {
+  const names = unsetVariables.get(locationKey(problem.at));
+  if (names === undefined || interpolationErrors.has(problem)) return problem;
   return { ...problem, message: `${problem.message} (${names.join(", ")} ${names.length > 1 ? "are" : "is"} not set)` };
 }
 

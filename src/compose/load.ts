@@ -143,6 +143,10 @@ export function loadStackName(
   return { name, serviceKeys, ...(contextName && { contextName }), problems: reader.problems };
 }
 
+/**
+ * Creates an empty "trail": a record of likely causes of problems, such as unset variables. It is used to explain the
+ * problems later.
+ */
 function emptyTrail(): VariableTrail {
   return { unsetVariables: new Map(), interpolationErrors: new Set(), unicodeSpaces: new Map() };
 }

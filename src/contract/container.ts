@@ -75,7 +75,9 @@ const secretMountSchema = z.strictObject({
 });
 export type SecretMount = Infer<typeof secretMountSchema>;
 
-/** A secret that is passed as an environment variable. */
+/**
+ * A secret that is passed as an environment variable. `value` is the ID of the secret's value, not the value itself.
+ */
 const secretVariableSchema = z.strictObject({ variable: text, secret: text, value: optional(text) });
 
 const tmpfsMountSchema = z.strictObject({
@@ -244,6 +246,9 @@ export const containerSchema = z.strictObject({
 export type ContainerSpec = Infer<typeof containerSchema>;
 export type PullPolicy = ContainerSpec["pullPolicy"];
 
+/**
+ * The schema for each field type that `PROBES` names. The schemas and types of all probes are derived from `PROBES`.
+ */
 const PROBE_FIELDS = { text, texts, count };
 type ProbeFields<Kind extends ProbeKind> = (typeof PROBES)[Kind]["fields"];
 type ProbeField<Type> = Type extends keyof typeof PROBE_FIELDS ? z.output<(typeof PROBE_FIELDS)[Type]> : never;

@@ -70,7 +70,7 @@ export type Endpoint<R extends Route, Query, Body, Answer, Sends> = {
 export type AnyEndpoint = Endpoint<Route, z.ZodType, z.ZodType | undefined, z.ZodType, ResponseFormat | undefined>;
 
 const emptySchema = z.strictObject({});
-const name = z.string().min(1).max(260);
+const nameSchema = z.string().min(1).max(260);
 /** The schemas of the known path parameters. */
 const PATH_PARAM_SCHEMAS: Readonly<Record<string, z.ZodType>> = {
   ref: z
@@ -78,8 +78,8 @@ const PATH_PARAM_SCHEMAS: Readonly<Record<string, z.ZodType>> = {
     .min(1)
     .max(255)
     .openapi({ description: "name, ID, or unique start of the ID (4 characters or more)" }),
-  name,
-  host: name,
+  name: nameSchema,
+  host: nameSchema,
 };
 
 /** Defines an endpoint. An omitted query, body or response is empty. */

@@ -16,15 +16,14 @@ const runSchema = z
     state: z.enum(["running", "succeeded", "failed", "cancelled", "skipped"]),
     createdAt: timestamp,
     endedAt: optional(timestamp),
-    /**
-     * The run's scheduled time. The next field counts the earlier scheduled times that were missed. This run replaces
-     * the missed runs.
-     */
+    /** The run's scheduled time. */
     tickAt: optional(timestamp),
+    /** The number of earlier scheduled times that were missed. This run replaces the missed runs. */
     missed: optional(integer),
     message: text,
-    /** The number of completed tasks. `wanted` is the number that must complete. */
+    /** The number of completed tasks. */
     completed: integer,
+    /** The number of tasks that must complete. */
     wanted: integer,
   })
   .openapi("Run");

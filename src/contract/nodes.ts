@@ -19,6 +19,7 @@ const availability = z.enum(["active", "pause", "drain"]);
 const nodeSchema = z
   .object({
     id: text,
+    /** The node's version counter, which is used as its ETag. */
     index: integer,
     name: text,
     address: text,
@@ -109,8 +110,9 @@ const peerCheckSchema = z
     latencyMs: optional(z.number()),
     /** The fraction of small packets that got no reply, from 0 to 1. */
     loss: z.number(),
-    /** The maximum packet size in bytes. The next field says whether packets of this size arrive. */
+    /** The maximum packet size in bytes. */
     mtu: integer,
+    /** Whether packets of size `mtu` arrive. */
     carriesFullPackets: z.boolean(),
     /** The one-way throughput of a single connection. Absent unless it was requested and the measurement succeeded. */
     bitsPerSecond: optional(z.number()),

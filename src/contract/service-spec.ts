@@ -344,8 +344,8 @@ const volumeSpecSchema = z.strictObject({
       /** The folder's path as seen from the project's directory: `./data`, `../shared`, `~/data`. */
       path: text,
       /**
-       * The initial content of a new volume, as the config IDs of its chunks (like `FolderMount.parts`). If absent, the
-       * volume starts empty.
+       * The initial content of a new volume. The content is split into `ConfigFile` records, and these are their IDs
+       * (like `FolderMount.parts`). If absent, the volume starts empty.
        */
       parts: optional(texts),
       /** True if the Compose file declares the volume with the folder as its `device`. */

@@ -68,7 +68,7 @@ const serviceExplainSchema = z
     /** The reasons why tasks are waiting, most frequent first, each with the names of its tasks. */
     waiting: z.array(z.object({ reason: text, tasks: z.array(text) })),
     /**
-     * The nodes that can run the task (`takes` is true) come first, sorted by rank. The other nodes follow, sorted by
+     * All nodes. Those that can run the task (`takes` is true) come first, sorted by rank. The others follow, sorted by
      * name.
      */
     nodes: z.array(

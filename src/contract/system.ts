@@ -69,6 +69,7 @@ const auditSchema = z
     subject: text,
     outcome: z.enum(["ok", "refused"]),
     message: text,
+    /** Repeated refusals are combined into one entry. `count` is their number, and `firstAt` is when they began. */
     count: optional(integer),
     firstAt: optional(timestamp),
   })

@@ -33,6 +33,7 @@ export const taskSchema = z
     specVersion: integer,
     image: text,
     desired: z.enum(["running", "shutdown", "remove"]),
+    /** Why the task has its `desired` state. */
     desiredReason: text,
     state: z.enum(TASK_STATES),
     stateAt: timestamp,
@@ -55,6 +56,7 @@ export const taskSchema = z
     /** The IDs of the generic resources that the task holds exclusively on its node. */
     generic: optional(z.record(z.string(), z.array(z.string()))),
     volumes: z.array(text),
+    /** The task's load-balancing weight, from 0 to 100. */
     weight: z.number(),
     containerId: optional(text),
     lastOutput: optional(text),

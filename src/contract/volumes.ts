@@ -17,8 +17,8 @@ const volumeSchema = z
     driver: text,
     external: z.boolean(),
     /**
-     * Set if each replica of a service gets its own volume. The field lists the names of those volumes, and this volume
-     * itself has no data. Absent until one of those volumes exists.
+     * Set if each replica of a service gets its own volume. The field lists the names of those volumes. This volume is
+     * then only their template and has no data. Absent until one of those volumes exists.
      */
     replicas: optional(z.array(text)),
     /** Set if the volume belongs to one replica of a service: the number of that replica. */

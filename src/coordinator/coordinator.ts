@@ -176,8 +176,8 @@ export class Coordinator {
   }
 
   /**
-   * True if the planner has nothing to do until the next change or scheduled wake-up. @internal The simulator checks
-   * it.
+   * True if the planner has nothing to do until the next change or scheduled wake-up.
+   * @internal The simulator checks it.
    */
   get isIdle(): boolean {
     return this.#scheduler.isIdle;

@@ -11,6 +11,7 @@ export type Bytes = AsyncIterable<Uint8Array>;
 
 const CHUNK_BYTES = 256 * 1024;
 const ZLIB_OPTIONS = { chunkSize: CHUNK_BYTES };
+/** The formats gzip and zstd. `start` holds the magic bytes with which a stream of that format begins. */
 const COMPRESSION_FORMATS: readonly { readonly start: readonly number[]; readonly open: () => Transform }[] = [
   { start: [0x1f, 0x8b], open: () => createGunzip(ZLIB_OPTIONS) },
   { start: [0x28, 0xb5, 0x2f, 0xfd], open: () => createZstdDecompress(ZLIB_OPTIONS) },

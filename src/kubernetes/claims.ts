@@ -6,7 +6,10 @@ import { type Fields, type Manifest, formatValue } from "./manifest.ts";
 import { dnsLabel, MAX_SUBDOMAIN, shortName } from "./names.ts";
 import type { NfsShare, VolumePlan } from "./volumes.ts";
 
-/** Returns the standalone claims, which are not created from a StatefulSet's template. */
+/**
+ * Returns the standalone claims, which are not created from a StatefulSet's template. In a volume's plan, `isCreated`
+ * is true if the export creates the claim instead of using an existing one.
+ */
 export function claimManifests(context: StackContext): readonly Manifest[] {
   return [...context.volumes]
     .sort(([a], [b]) => (a < b ? -1 : 1))

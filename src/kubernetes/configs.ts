@@ -34,9 +34,9 @@ export type FolderFile = {
 };
 
 /**
- * Returns the files of a folder that is deployed with the stack, and the name of their ConfigMap. `parts` are the IDs
- * of the chunks that hold the encoded folder. Adds a note (a warning for the user) for entries that a ConfigMap cannot
- * hold.
+ * Returns the files of a folder that is deployed with the stack, and the name of their ConfigMap (`map`). `parts` are
+ * the IDs of the chunks that hold the encoded folder. Adds a note (a warning for the user) for entries that a ConfigMap
+ * cannot hold.
  */
 export function folderFiles(
   { stack }: StackContext,
@@ -100,7 +100,7 @@ export function configMaps(context: StackContext): readonly Manifest[] {
 }
 
 function configMapOf(
-  { noteAdderFor: noteAdder }: StackContext,
+  { noteAdderFor }: StackContext,
   name: string,
   files: readonly Pick<FolderFile, "key" | "data">[],
 ): Manifest {
@@ -109,7 +109,7 @@ function configMapOf(
     return { key, bytes, data };
   });
   const size = decodedFiles.reduce((sum, { bytes }) => sum + bytes.length, 0);
-  const note = noteAdder(`configs.${files.length === 1 ? (files[0]?.key ?? name) : name}`);
+  const note = noteAdderFor(`configs.${files.length === 1 ? (files[0]?.key ?? name) : name}`);
   if (size > MAX_MAP_BYTES)
     note("size", `${size} bytes are too large for a ConfigMap (1 MiB)`, "put it into the image or a volume");
   else if (size > MAX_ANNOTATION_BYTES)

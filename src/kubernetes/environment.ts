@@ -25,6 +25,7 @@ export function environmentOf(context: ServiceContext): Environment {
   const validVariables = variables.filter(([name]) => VALID_NAME.test(name));
   const envSecretName = `${context.name}-env`;
   const secretVariables = validVariables.filter(([name]) => options.secretEnv.includes(name));
+  // Helper variables hold the values of placeholders, such as the pod's name. Other variables refer to them.
   const helperVariables = new Map<string, Value>();
   const env = validVariables.map(([name, value]): Value => {
     if (options.secretEnv.includes(name)) {

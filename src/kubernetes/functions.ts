@@ -5,6 +5,7 @@ import { BUNDLE_FOLDER, FUNCTION_IMAGE, FUNCTION_PORT, isFunction } from "../cor
 import type { ServiceSpec, StackSpec } from "../core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
 
+/** Removes each function's code bundle: its mount, and the configs that hold its chunks (`parts`). */
 export function withoutBundles(stack: StackSpec): StackSpec {
   const bundleParts = new Set<string>();
   const services = stack.services.map((spec): ServiceSpec => {

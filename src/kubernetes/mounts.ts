@@ -110,7 +110,10 @@ class PodMountsBuilder {
     };
   }
 
-  /** Returns the name of the pod volume for `key`, and creates the volume on first use. */
+  /**
+   * Returns the name of the pod volume for `key`, and creates the volume on first use. `source` returns the volume's
+   * entry in the pod, or undefined if it needs none because a claim template provides the volume.
+   */
   #ensureVolume(key: string, preferredName: string, source: (name: string) => Value): string {
     const existingName = this.#namesByKey.get(key);
     if (existingName !== undefined) return existingName;
@@ -161,8 +164,8 @@ class PodMountsBuilder {
         `${mount.target}: a new claim is empty: files of the image are not copied into it`,
         "copy them in an initContainer, or set volume: {nocopy: true} if the service does not need them",
       );
-    // Use a subdirectory, because the root of a new file system contains lost+found, while a new Docker volume is
-    // empty.
+    // If the export creates the claim (`isCreated`), mount a subdirectory of it. The root of a new file system contains
+    // lost+found, while a new Docker volume is empty.
     const root = plan.kind === "claim" && plan.isCreated ? plan.name : undefined;
     const subpath = isValidSubpath ? mount.subpath : undefined;
     const fullSubpath = [root, subpath].filter((part) => part !== undefined).join("/");

@@ -2,11 +2,12 @@
 // objects. Also validates label values and annotation keys. Pure.
 
 /** The format of the names of Services, containers and pod volumes. */
-const LABEL = /^[a-z]([-a-z0-9]*[a-z0-9])?$/;
+const DNS_LABEL = /^[a-z]([-a-z0-9]*[a-z0-9])?$/;
 const SUBDOMAIN = /^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$/;
+/** The format of a label's value, and of the part of a label or annotation key after the slash. */
 const QUALIFIED = /^[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$/;
 
-const MAX_LABEL = 63;
+const MAX_DNS_LABEL = 63;
 export const MAX_SUBDOMAIN = 253;
 /**
  * The maximum length of a workload's name. Kubernetes appends a dash and a 10-character hash to the name of a
@@ -15,7 +16,7 @@ export const MAX_SUBDOMAIN = 253;
 export const MAX_WORKLOAD_NAME = 52;
 
 export function isDnsLabel(text: string): boolean {
-  return text.length <= MAX_LABEL && LABEL.test(text);
+  return text.length <= MAX_DNS_LABEL && DNS_LABEL.test(text);
 }
 
 export function isSubdomain(text: string): boolean {
@@ -33,7 +34,7 @@ export function isLabelValue(text: string): boolean {
 }
 
 /** Converts a string to the closest valid DNS label of at most `max` characters. */
-export function dnsLabel(text: string, max: number = MAX_LABEL): string {
+export function dnsLabel(text: string, max: number = MAX_DNS_LABEL): string {
   const dashed = text.toLowerCase().replaceAll(/[^a-z0-9]+/g, "-");
   const trimmed = dashed.replaceAll(/^-+|-+$/g, "");
   const withLeadingLetter = /^[a-z]/.test(trimmed) ? trimmed : `x-${trimmed}`;
@@ -45,7 +46,7 @@ export class NameAllocator {
   readonly #usedNames = new Set<string>();
   readonly #maxLength: number;
 
-  constructor(max: number = MAX_LABEL) {
+  constructor(max: number = MAX_DNS_LABEL) {
     this.#maxLength = max;
   }
 

@@ -81,7 +81,10 @@ function affinitiesOf({ spec, note }: ServiceContext): readonly Affinity[] {
   return [...affinity, { service: colocatedService, required: true }];
 }
 
-/** Builds a podAffinity or podAntiAffinity from `requiredTerms` and the affinities to other services. */
+/**
+ * Builds a podAffinity or podAntiAffinity from `requiredTerms` and the affinities to other services. `key` is the
+ * `x-davit` setting that notes to the user refer to.
+ */
 function podAffinityOf(
   { note, selectorOf }: ServiceContext,
   key: string,
@@ -109,8 +112,8 @@ function podAffinityOf(
 }
 
 /**
- * Builds affinity terms for shared volumes. Each pod matches its own term, so the first pod can be scheduled on any
- * node.
+ * Builds affinity terms that put pods with a shared volume on the same node. Each pod matches its own term, so the
+ * first pod can be scheduled on any node.
  */
 function colocationTerms(
   { selector }: ServiceContext,

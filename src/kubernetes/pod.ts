@@ -123,6 +123,7 @@ function portsOf({ spec, note }: ServiceContext, containerPorts: readonly Export
   });
 }
 
+/** Returns the settings for Linux namespaces (network, PID, IPC and user), not for Kubernetes namespaces. */
 function namespacesOf({ spec, note }: ServiceContext): Fields {
   const { networkMode, init, runtime } = spec.template.container;
   const hostNetwork = networkMode === "host" ? true : undefined;

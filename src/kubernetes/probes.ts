@@ -5,15 +5,16 @@ import type { Probe, ProbeKind, ProbeOf } from "../core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
 import { escapeDollars, type Fields, toSeconds } from "./manifest.ts";
 
+/** Returns the probes of a service. `imageCheck` lists the timing fields that override the image's own HEALTHCHECK. */
 export function probesOf({ spec, note }: ServiceContext): Fields {
   const { probe, intervalMs, timeoutMs, retries, startPeriodMs, startIntervalMs } = spec.template.health;
-  const { imageCheck = [] } = spec;
+  const { imageCheck: overrides = [] } = spec;
   const handler = handlerOf(probe);
   if (handler === undefined) {
     if (probe.kind === "image")
       note(
         "healthcheck",
-        `Kubernetes does not run the image's own HEALTHCHECK, if it has one${imageCheck.length === 0 ? "" : `: ${imageCheck.map(composeKey).join(", ")} have no effect`}`,
+        `Kubernetes does not run the image's own HEALTHCHECK, if it has one${overrides.length === 0 ? "" : `: ${overrides.map(composeKey).join(", ")} have no effect`}`,
         "write the check into healthcheck.test, or set healthcheck: {disable: true}",
       );
     return {};

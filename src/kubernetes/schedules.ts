@@ -33,8 +33,8 @@ export function scheduleOf({ spec, note }: ServiceContext): Fields | undefined {
     note("x-davit.schedule", `'${cron}': Kubernetes has no seconds: it runs at the full minute`, "remove them");
   const expression = [...fields.slice(-CRON_FIELD_COUNT, -1), normalizeWeekdays(fields.at(-1) ?? "")].join(" ");
   const isSupported = fields.length >= CRON_FIELD_COUNT && !UNSUPPORTED_SYNTAX.test(expression);
-  const timeZone = ianaTimeZone(timezone);
-  if (timeZone === undefined)
+  const ianaName = ianaTimeZone(timezone);
+  if (ianaName === undefined)
     note(
       "x-davit.schedule",
       `Kubernetes has no time zone '${timezone}': the CronJob is suspended`,
@@ -48,8 +48,8 @@ export function scheduleOf({ spec, note }: ServiceContext): Fields | undefined {
     );
   return {
     schedule: isSupported ? expression : PLACEHOLDER_SCHEDULE,
-    timeZone,
-    suspend: isSupported && timeZone !== undefined ? undefined : true,
+    timeZone: ianaName,
+    suspend: isSupported && ianaName !== undefined ? undefined : true,
     concurrencyPolicy: CONCURRENCY[job.overlap],
     startingDeadlineSeconds: Math.max(CHECK_INTERVAL_S, toSeconds(job.startingDeadlineMs)),
     successfulJobsHistoryLimit: job.keptRuns,

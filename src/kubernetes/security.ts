@@ -38,8 +38,8 @@ export function containerSecurity(context: ServiceContext): Value {
 }
 
 /**
- * Builds the pod's security context. A new volume belongs to root, so if the pod has claims, fsGroup is set to give a
- * non-root user access.
+ * Builds the pod's security context. `hasClaims` means that the pod uses PersistentVolumeClaims. A new volume belongs
+ * to root, so `fsGroup` is then set to give a non-root user access.
  */
 export function podSecurity(context: ServiceContext, hasClaims: boolean): Value {
   const { groups = [] } = context.spec.template.container;

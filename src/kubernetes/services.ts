@@ -96,25 +96,25 @@ function publishedOf({ note, options, spec }: ServiceContext, port: PortSpec): P
     );
     return undefined;
   }
-  const isDynamic = published.from === NODE_PORTS.from && published.to === NODE_PORTS.to;
-  if (published.from !== published.to && !isDynamic)
+  const isAnyFreePort = published.from === NODE_PORTS.from && published.to === NODE_PORTS.to;
+  if (published.from !== published.to && !isAnyFreePort)
     note(
       "ports",
       `${target} is published on one of ${published.from}–${published.to}: the export uses the first one`,
       "use a single port",
     );
-  const isNodePort = published.from >= NODE_PORTS.from && published.from <= NODE_PORTS.to;
-  if (options.publish === "node-port" && !isNodePort)
+  const isInNodePortRange = published.from >= NODE_PORTS.from && published.from <= NODE_PORTS.to;
+  if (options.publish === "node-port" && !isInNodePortRange)
     note(
       "ports",
       `${published.from} is not a node port (30000–32767): Kubernetes chooses one for ${target}`,
       "publish a port of that range, or use --publish load-balancer",
     );
   return {
-    port: isDynamic ? target : published.from,
+    port: isAnyFreePort ? target : published.from,
     protocol,
     target,
-    nodePort: isNodePort && !isDynamic ? published.from : undefined,
+    nodePort: isInNodePortRange && !isAnyFreePort ? published.from : undefined,
   };
 }
 

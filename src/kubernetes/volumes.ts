@@ -60,7 +60,7 @@ export function planVolumes(
   return new Map(
     [...usersByVolume].map(([fullName, users]) => {
       const composeName = shortName(fullName, stack.name);
-      const volume = declaredVolumes.get(fullName) ?? { ...UNDECLARED, name: fullName };
+      const volume = declaredVolumes.get(fullName) ?? { ...UNDECLARED_VOLUME_DEFAULTS, name: fullName };
       return [
         fullName,
         planOf(volume, names.get(composeName) ?? composeName, users, noteAdderFor(`volumes.${composeName}`)),
@@ -69,7 +69,7 @@ export function planVolumes(
   );
 }
 
-const UNDECLARED = { driver: "local", driverOpts: {}, labels: {}, external: false } as const;
+const UNDECLARED_VOLUME_DEFAULTS = { driver: "local", driverOpts: {}, labels: {}, external: false } as const;
 
 function shortId(id: string): string {
   return id.slice(0, 12);
@@ -83,6 +83,7 @@ function planOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[],
       "choose a --storage-class that replicates its volumes",
     );
   if (volume.folder !== undefined) {
+    // `parts` are the IDs of the configs that hold the chunks of the uploaded folder.
     const { path, parts = [], isDevice = false } = volume.folder;
     const relation = isDevice ? "its device is" : "it replaces";
     const initialFiles =

@@ -60,6 +60,7 @@ function deployment(context: ServiceContext, replicas: number, template: Fields)
   });
 }
 
+/** Returns `progressDeadlineSeconds`, or undefined if the default of Kubernetes applies. */
 function deadlineOf({ update }: ServiceSpec, minReadySeconds: number): number | undefined {
   const deadlineSeconds =
     update.progressDeadlineMs === undefined ? DEFAULT_DEADLINE_S : toSeconds(update.progressDeadlineMs);
@@ -95,6 +96,7 @@ export function usesHostPorts({ ports, container }: ServiceSpec["template"]): bo
  * `settleMs`, the time that a task must run before it counts as ready.
  */
 function minReadyOf({ template, update }: ServiceSpec): number | undefined {
+  // The probe kind "image" means that the service sets no health check of its own.
   const hasCheck = template.health.probe.kind !== "image" && template.health.probe.kind !== "none";
   const waitSeconds = Math.max(toSeconds(update.delayMs), hasCheck ? 0 : toSeconds(template.settleMs));
   return waitSeconds === 0 ? undefined : waitSeconds;

@@ -23,9 +23,9 @@ export class EngineError extends Error {
   override readonly name = "EngineError";
   readonly kind: EngineErrorKind;
 
-  constructor(fault: EngineErrorKind, message: string, options: { readonly cause?: unknown } = {}) {
+  constructor(kind: EngineErrorKind, message: string, options: { readonly cause?: unknown } = {}) {
     super(message, options);
-    this.kind = fault;
+    this.kind = kind;
   }
 }
 

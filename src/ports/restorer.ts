@@ -49,8 +49,8 @@ export interface PreparedRestore {
 
 export interface Restorer {
   /**
-   * Decrypts a state backup from a node and returns the backup archive in it. Throws `invalid_input` if the key is
-   * wrong.
+   * Decrypts a state backup (the encrypted coordinator state that nodes keep) and returns the backup archive in it.
+   * Throws `invalid_input` if the key is wrong.
    */
   decryptStateBackup(stateBackup: Uint8Array, recoveryKey: string): Uint8Array;
   /**

@@ -30,6 +30,7 @@ export type CommitResult = { readonly revision: number; readonly events: readonl
 export type LoadedState = {
   readonly state: MutableState;
   readonly revision: number;
+  /** All epochs (runs of the coordinator), oldest first. */
   readonly chain: EpochChain;
   /** Small persistent values by name, such as the longest lease granted. */
   readonly settings: ReadonlyMap<string, string>;

@@ -40,6 +40,7 @@ class FrameStream implements ControlStream {
     void connectionClosed.then((reason) => this.close(reason));
   }
 
+  /** True while the queue holds its one oversized frame, so that it cannot take another. */
   get isFull(): boolean {
     return this.#hasLargeFrameQueued;
   }

@@ -37,6 +37,7 @@ const HANDSHAKE_TIMEOUT_MS = 5_000;
 /** Timeout for opening a socket stream. On a responsive host that takes one round trip. */
 const DIAL_TIMEOUT_MS = 5_000;
 
+/** `address` combines the address, host key and jump hosts. If one of them changes, the connection is replaced. */
 type BulkConnection = { readonly address: string; readonly pendingConnection: Promise<Connection> };
 
 export type NodeLinksInput = {

@@ -14,6 +14,8 @@ const FOLDER = `${STATE_DIR}/${STATE_BACKUPS_FOLDER}`;
 /** The free space that must remain after writing a backup. A full disk breaks everything else on the node. */
 const MIN_FREE_KB = 200 * 1024;
 const TIMEOUT_MS = 120_000;
+/** The exit code of the read script if there is no backup. */
+const NO_BACKUP_EXIT_CODE = 3;
 
 const WRITE_SCRIPT = withVariables(writeScript, { FOLDER, MIN_FREE_KB, STATE_BACKUP_LIMIT });
 
@@ -34,7 +36,7 @@ export async function readStateBackup(shell: HostCommands): Promise<Uint8Array> 
     onOutput: (text) => chunks.push(text),
   });
   if (exitCode === 0) return Buffer.from(chunks.join(""), "base64");
-  if (exitCode !== 3)
+  if (exitCode !== NO_BACKUP_EXIT_CODE)
     throw new DavitError("unavailable", `cannot read the state backup on ${shell.target}: ${lastLine(stderr)}`);
   throw new DavitError("not_found", `there is no backup of a coordinator's state on ${shell.target}`, {
     hint: "try another node, or use a file that 'davit backup' wrote: davit restore FILE",

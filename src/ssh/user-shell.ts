@@ -12,6 +12,7 @@ type Environment = Readonly<Record<string, string | undefined>>;
 
 /** Connects to "[user@]host[:port]". Rejects with `ssh_failed`. */
 export async function openUserShell(target: string, environment: Environment): Promise<HostShell> {
+  // "is-root" makes the shell run every command directly, without sudo, even if the user is not root.
   return new SshHostShell(await connectTo(target, environment), { rootAccess: "is-root" });
 }
 

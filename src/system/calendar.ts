@@ -12,7 +12,9 @@ const MAX_CACHED_SCHEDULES = 1_000;
 const DAY_MS = 86_400_000;
 
 type ParsedSchedule = {
+  /** The schedule in its own time zone. */
   readonly zonedCron: Cron;
+  /** The schedule in UTC. It computes wall-clock times as if there were no daylight saving time. */
   readonly wallClockCron: Cron;
   readonly offsetFormat: Intl.DateTimeFormat;
   /** Whether the schedule is restricted to certain hours of the day. */

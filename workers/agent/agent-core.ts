@@ -58,6 +58,7 @@ export class AgentCore implements SessionShared {
   readonly clock: Clock;
   readonly log: Log;
   readonly verifier: Verifier;
+  /** The issuer is the coordinator, which issues the tokens that this agent verifies. */
   readonly issuerKeys: IssuerKeys;
   readonly issuerTime: IssuerTime;
   readonly epochs: EpochStore;
@@ -381,6 +382,7 @@ export class AgentCore implements SessionShared {
 
   onAssignmentsReceived(changedSections: readonly string[]): void {
     this.#appliedVersions.markChanged(changedSections);
+    // `position` is the version of the stored assignments.
     this.lease.confirm(this.assignments.position);
     this.#network.wake();
     this.sendProgress();
@@ -436,6 +438,7 @@ export class AgentCore implements SessionShared {
     return session === undefined ? undefined : (config) => session.fetchConfig(config);
   }
 
+  /** Reports to the coordinator which versions of the assignments and routes this node has applied. */
   sendProgress(): void {
     this.#appliedVersions.report();
   }

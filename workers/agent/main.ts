@@ -134,8 +134,9 @@ async function serve(paths: AgentPaths): Promise<number> {
   const groupId = groupIdOf("davit");
   const control = listenForControl(`${paths.runtimeDir}/control.sock`, groupId, (stream) => core.accept(stream));
   const volumeHost = { ...paths, ...priorityControl(core), volumes, clock: core.clock, clusterId: config.clusterId };
+  // The HTTP socket is called "bulk" because it carries large transfers, such as logs and images.
   const bulkContext = { core, engine, ingress, images, volumes, volumeHost, volumeStore };
-  const bulk = await serveBulk(`${paths.runtimeDir}/agent.sock`, groupId, bulkContext);
+  const httpServer = await serveBulk(`${paths.runtimeDir}/agent.sock`, groupId, bulkContext);
   const stopRequest = stopSignal(systemd, core);
   systemd.ready();
   const watchdogTimer = startWatchdog(systemd, core);
@@ -159,7 +160,7 @@ async function serve(paths: AgentPaths): Promise<number> {
   collector.stop();
   diskRecovery.stop();
   control.stop(true);
-  bulk.close();
+  httpServer.close();
   await core.close();
   return 0;
 }
@@ -240,6 +241,7 @@ async function createComponents(paths: AgentPaths, config: NodeConfig, store: Vo
   return { core, facts, reporter, collector, engine, ingress, images };
 }
 
+/** Returns the `lowerPriority` callback for the programs that volume operations run. */
 function priorityControl({ clock, log }: AgentCore): { readonly lowerPriority: ProgramObserver } {
   return { lowerPriority: (processGroup) => lowerPriority({ clock, log, run: runOnHost }, processGroup) };
 }

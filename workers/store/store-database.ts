@@ -49,6 +49,7 @@ const CHECKPOINT_PAGES = 1_000;
 export type LoadedRows = {
   readonly records: readonly (readonly [RecordKind, readonly RecordKinds[RecordKind][]])[];
   readonly revision: number;
+  /** The history of epochs. */
   readonly chain: readonly Epoch[];
   readonly settings: readonly (readonly [string, string])[];
 };
@@ -241,8 +242,8 @@ export class StoreDatabase {
 
   /** Deletes all but the newest `limit` audit entries that match a condition. */
   #trimAudit(condition: string, limit: number): void {
-    const oldest = `SELECT seq FROM audit WHERE ${condition} ORDER BY seq DESC LIMIT 1 OFFSET ?`;
-    this.#statement(`DELETE FROM audit WHERE ${condition} AND seq <= (${oldest})`).run(limit);
+    const newestToDelete = `SELECT seq FROM audit WHERE ${condition} ORDER BY seq DESC LIMIT 1 OFFSET ?`;
+    this.#statement(`DELETE FROM audit WHERE ${condition} AND seq <= (${newestToDelete})`).run(limit);
   }
 
   #revision(): number {
@@ -277,7 +278,7 @@ function openDatabase(path: string, allowLostChanges: boolean): Database {
   const isNew = !existsSync(path);
   createPrivateFile(path);
   restrictPermissions(path);
-  const hasLog = hasWriteAheadLog(path);
+  const hasWalFile = hasWriteAheadLog(path);
   const database = new Database(path, { create: true, readwrite: true, strict: true });
   database.exec(
     "PRAGMA locking_mode = EXCLUSIVE; PRAGMA busy_timeout = 0; PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA foreign_keys = ON",
@@ -304,7 +305,7 @@ function openDatabase(path: string, allowLostChanges: boolean): Database {
         },
       );
   }
-  if (!hasLog && !allowLostChanges) throwIfLogIsNeeded(database, path);
+  if (!hasWalFile && !allowLostChanges) throwIfLogIsNeeded(database, path);
   markClosed(database); // Clear the in-use mark, so that pre-migration databases lack it.
   return database;
 }

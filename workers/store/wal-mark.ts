@@ -38,7 +38,7 @@ export function hasWriteAheadLog(path: string): boolean {
   return existsSync(`${path}-wal`) && statSync(`${path}-wal`).size > 0;
 }
 
-/** Call this when the log is missing. Closes the database and throws if the mark shows that it was in use. */
+/** Call this when the log is missing. If the mark shows that the database was in use, closes it and throws. */
 export function throwIfLogIsNeeded(database: Database, path: string): void {
   const mark = database.query<{ user_version: number }, []>("PRAGMA user_version").get()?.user_version ?? 0;
   if (mark === 0) return;

@@ -121,6 +121,7 @@ function checkHasSnapshot(
   );
 }
 
+/** Returns the node that reads the backup repository: the requested node, or one that davit chooses. */
 function readerNodeOf(world: World, name: string, volume: Volume | undefined, nodeRef: string | undefined): Node {
   if (nodeRef !== undefined) return findByNameOrId("node", world.state.node.values(), nodeRef);
   const node = chooseReaderNode(world, volume?.id);

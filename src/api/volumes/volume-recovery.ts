@@ -64,7 +64,8 @@ export function recoveryHandlers(deps: ApiDependencies) {
  * Checks that the volume still exists on its primary node and on the node with its replica (standby copy). It asks the
  * nodes directly, because someone may have run `docker volume prune` since they last reported their volumes. Returns
  * true if the primary node answers but no longer has the volume. Throws `conflict` if the replica is needed and its
- * node no longer has it.
+ * node no longer has it. Returns false without asking if the replica is incomplete, is in the middle of a sync, or is
+ * on a node that does not answer.
  */
 async function checkCopies({ backend }: ApiDependencies, { id, name }: Volume): Promise<boolean> {
   const { state, presence } = backend.world();

@@ -46,8 +46,8 @@ export function volumeView(state: State, volume: Volume): VolumeView {
     ...(removedNodes.length === 0 ? {} : { removedNodes }),
     ...(staleNodeIds.length === 0 ? {} : { oldOn: staleNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
     ...(originalName === undefined ? {} : { replaced: { volume: originalName, at: iso(volume.createdAtMs) } }),
-    ...historyFields(state, volume),
-    ...optionalField("copy", replicaView(state, volume)),
+    ...dataStateFields(state, volume),
+    ...optionalField("copy", standbyCopyView(state, volume)),
     ...optionalField("transfer", transferView(state, volume)),
     ...optionalField("backup", volumeBackupView(state, volume)),
     services: services.map((service) => service.name).sort(),
@@ -58,10 +58,10 @@ export function volumeView(state: State, volume: Volume): VolumeView {
 /**
  * Returns the fields about the state of the volume's data. `lastUsed` says when each node's outdated or conflicting
  * data was last used. `hold` explains why tasks may not use the volume yet. `isMissing` means that the data was deleted
- * outside davit. `volumePin` records which nodes have the data. In the stored records, "replica" means the standby
- * copy.
+ * outside davit. `noCopyReason` explains why the volume has no standby copy. `volumePin` records which nodes have the
+ * data.
  */
-function historyFields(
+function dataStateFields(
   state: State,
   volume: Volume,
 ): Pick<VolumeView, "lastUsed" | "hold" | "isMissing" | "noCopyReason"> {
@@ -85,7 +85,8 @@ function historyFields(
   };
 }
 
-function replicaView(state: State, { id }: Volume): VolumeView["copy"] {
+/** Builds the view of the standby copy. The stored records call it a "volume replica"; it is not a service replica. */
+function standbyCopyView(state: State, { id }: Volume): VolumeView["copy"] {
   const replica = volumeReplicaOf(state, id);
   if (replica === undefined) return undefined;
   const { nodeId, snapshotAtMs, failure } = replica;

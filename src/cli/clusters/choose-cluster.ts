@@ -22,8 +22,9 @@ export type ClusterInput = {
   /** The value of `x-davit.context` in the command's Compose file. */
   readonly fileContext: string | undefined;
   /**
-   * The context named in the current folder's Compose file. It is set for commands that read the file only to find this
-   * context. It overrides `davit context use`, but not `--host`, `--context`, `DAVIT_HOST` or `DAVIT_CONTEXT`.
+   * The value of `x-davit.context` in the current folder's Compose file, for commands that do not otherwise use that
+   * file. It overrides `davit context use`. Unlike `fileContext`, it gives way to `--host`, `--context`, `DAVIT_HOST`
+   * and `DAVIT_CONTEXT`.
    */
   readonly folderContext?: string | undefined;
   /**

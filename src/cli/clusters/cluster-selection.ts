@@ -9,7 +9,9 @@ import { type Environment, readContexts } from "./saved-contexts.ts";
 export class ClusterSelection {
   readonly #flags: ClusterFlags;
   readonly #env: Environment;
+  /** The context named in the Compose file that the command reads. */
   #fileContext: string | undefined;
+  /** The context named in the current folder's Compose file. It is only a default. */
   #folderContext: string | undefined;
   #chosen: Cluster | undefined;
 

@@ -19,6 +19,7 @@ const POLL_INTERVAL_MS = 150;
 type Variables = Readonly<Record<string, string>>;
 type Version = { readonly files: BundleResult["files"]; readonly env: Variables };
 
+/** With `isScheduled`, runs the function once, as a schedule would. Otherwise serves it on `port` until Ctrl-C. */
 export async function runFunctionLocally(
   context: CliContext,
   source: FunctionSource,
@@ -36,7 +37,7 @@ export async function runFunctionLocally(
       if ((await child.exited) !== 0) context.process.exitCode = EXIT.failed;
       return;
     }
-    const runtimeEnv = { [RUNTIME_VARIABLES.localPort]: String(freePort(port)) };
+    const runtimeEnv = { [RUNTIME_VARIABLES.localPort]: String(requireFreePort(port)) };
     await localFunction.start(version, runtimeEnv);
     while (!abortController.signal.aborted) {
       await localFunction.reloadIfChanged(runtimeEnv);
@@ -49,7 +50,7 @@ export async function runFunctionLocally(
 }
 
 /** Returns the requested port if it is free. If `requestedPort` is 0, returns any free port. */
-function freePort(requestedPort: number): number {
+function requireFreePort(requestedPort: number): number {
   try {
     const listener = Bun.listen({
       hostname: "127.0.0.1",

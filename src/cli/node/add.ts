@@ -142,6 +142,7 @@ type JoinJob = {
 
 /**
  * Joins one host. After a failure it prompts for missing input and retries, as long as the answers change the request.
+ * `lockedKeys` are the key files that need a passphrase. `skippedKeys` has a message for each unusable key file.
  */
 async function joinHost(job: JoinJob, target: string): Promise<NodeView> {
   const { context, printer, hostKeys, signal, isOnlyHost } = job;
@@ -216,7 +217,7 @@ function reportStep(
   failedSteps: JoinProgress[],
 ): void {
   const { step, state } = progress;
-  // Once the login has succeeded, the host cannot present a new key.
+  // Once the login has succeeded, the host cannot present a new host key.
   if (step !== "connect" || state === "done") hostKeys.markSettled(target);
   if (state === "failed") failedSteps.push(progress);
   printer.step(target, progress, state === "failed");

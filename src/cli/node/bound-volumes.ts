@@ -17,16 +17,17 @@ export async function findBoundVolumes(context: CliContext, { id, name }: NodeVi
   const runningTasks = (await client("GET /v1/nodes/{ref}/tasks", { ref: id })).filter(
     ({ desired }) => desired === "running",
   );
-  const sleeping = (await client("GET /v1/services")).filter(
+  const asleepOrStopped = (await client("GET /v1/services")).filter(
     ({ asleep, stopped }) => asleep === true || stopped === true,
   );
   const scheduled = (await client("GET /v1/jobs")).filter(
     ({ mode, schedule, after }) => mode.kind === "replicated-job" && (schedule !== undefined || after.length > 0),
   );
-  const idleNames = new Set([...sleeping, ...scheduled].map((service) => service.name));
+  const servicesWithoutTasks = new Set([...asleepOrStopped, ...scheduled].map((service) => service.name));
   return (await client("GET /v1/volumes")).flatMap((volume) => {
     const services = runningTasks.filter((task) => task.volumes.includes(volume.name)).map(({ service }) => service);
-    if (volume.nodes.includes(name)) services.push(...(volume.services ?? []).filter((user) => idleNames.has(user)));
+    if (volume.nodes.includes(name))
+      services.push(...(volume.services ?? []).filter((user) => servicesWithoutTasks.has(user)));
     if (services.length === 0 || volume.nodes.some((other) => other !== name)) return [];
     return [{ volume, services: [...new Set(services)].sort() }];
   });

@@ -120,7 +120,7 @@ async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: 
   const seenTaskNames = new Set<string>();
   const lastState = await waitForChange(context, {
     read: async () => {
-      const remaining = (await client("GET /v1/nodes/{ref}/tasks", { ref: node.id })).filter(isActiveTask);
+      const remaining = (await client("GET /v1/nodes/{ref}/tasks", { ref: node.id })).filter(blocksDrain);
       for (const task of remaining) seenTaskNames.add(task.name);
       if (remaining.length > 0) await requireDraining(context, node);
       return {
@@ -201,7 +201,7 @@ function renderRemainingTasks(name: string, remainingTasks: readonly TaskView[])
  * Whether the task still blocks the drain. A task that has ended does not block it, and is in the node's task list only
  * as history. A task in the state `complete` does not block it either, because such a task never moves.
  */
-function isActiveTask(task: TaskView): boolean {
+function blocksDrain(task: TaskView): boolean {
   if (task.state === "complete") return false;
   return task.desired === "running" || ["accepted", "preparing", "ready", "starting", "running"].includes(task.state);
 }

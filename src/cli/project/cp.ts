@@ -119,9 +119,9 @@ async function upload(context: CliContext, open: OpenArchive, sourceText: string
   const source = resolve(context.cwd, sourceText);
   if (!existsSync(source)) throw new DavitError("not_found", `there is no file or directory ${sourceText}`);
   if (await isContainerDirectory(open, path)) {
-    const isContents = sourceText === "." || sourceText.endsWith("/.");
-    const names = isContents ? readdirSync(source) : [basename(source)];
-    return await uploadEntries(open, isContents ? source : dirname(source), names, path);
+    const copiesOnlyContents = sourceText === "." || sourceText.endsWith("/.");
+    const names = copiesOnlyContents ? readdirSync(source) : [basename(source)];
+    return await uploadEntries(open, copiesOnlyContents ? source : dirname(source), names, path);
   }
   if (path.endsWith("/") && !isDirectory(source))
     throw new DavitError("not_found", `there is no directory ${path} in the container`);

@@ -124,9 +124,11 @@ async function inDependencyOrder(context: CliContext, services: readonly Service
   let remaining = [...services];
   while (remaining.length > 0) {
     const remainingNames = new Set(remaining.map(({ name }) => name));
-    const free = remaining.filter(({ name }) => !dependencies.get(name)?.some((other) => remainingNames.has(other)));
+    const unblocked = remaining.filter(
+      ({ name }) => !dependencies.get(name)?.some((other) => remainingNames.has(other)),
+    );
     // The dependencies can form a cycle if services were rolled back individually.
-    const group = free.length > 0 ? free : remaining;
+    const group = unblocked.length > 0 ? unblocked : remaining;
     groups.push(group);
     remaining = remaining.filter((service) => !group.includes(service));
   }

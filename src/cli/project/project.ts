@@ -1,5 +1,6 @@
 // Finds the stack and the services that a command such as `davit logs web` refers to. As in Docker Compose, the stack
-// is that of the Compose file in this directory or a parent, and services have their short names.
+// is that of the Compose file in this directory or a parent, and services have their short names. "Project" is Docker
+// Compose's word for a stack.
 
 import type { ServiceView } from "../../contract/services.ts";
 import { closestMatch } from "../../core/model/closest-match.ts";

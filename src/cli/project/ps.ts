@@ -70,13 +70,16 @@ async function taskFilter(
   return (task) => stacks.some(({ name }) => name === task.stack) || services.some(({ id }) => id === task.serviceId);
 }
 
-/** Outside a project, an unknown name is more likely meant as a stack than as a service. */
+/**
+ * Finds the services. Outside a Compose project, an unknown name is more likely meant as a stack, so the error then
+ * says "no stack or service".
+ */
 async function findServicesOrExplain(context: CliContext, flags: ProjectFlags, names: readonly string[]) {
   try {
     return await findServices(context, flags, names);
   } catch (error) {
-    const isUnknown = error instanceof DavitError && error.code === "not_found";
-    if (!isUnknown || (await findProject(context, flags)) !== undefined) throw error;
+    const isNotFound = error instanceof DavitError && error.code === "not_found";
+    if (!isNotFound || (await findProject(context, flags)) !== undefined) throw error;
     throw new DavitError("not_found", error.message.replace("no service", "no stack or service"), {
       hint: "davit stack ls and davit service ls list the names",
     });

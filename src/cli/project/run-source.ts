@@ -55,11 +55,14 @@ async function sendFileService(
     (error: unknown) => Promise.reject(withSourceLocations(error, stack.name, compose.merged)),
   );
   const image = stack.services[0]?.template.container.image ?? "";
-  if (deployedImage !== undefined && selected.builds.length === 0 && tagOf(deployedImage) !== tagOf(image))
-    printInfo(context, `runs ${tagOf(image)} from the Compose file; ${name} is deployed with ${tagOf(deployedImage)}`);
+  if (deployedImage !== undefined && selected.builds.length === 0 && nameAndTag(deployedImage) !== nameAndTag(image))
+    printInfo(
+      context,
+      `runs ${nameAndTag(image)} from the Compose file; ${name} is deployed with ${nameAndTag(deployedImage)}`,
+    );
   return { name, template: id };
 }
 
-function tagOf(image: string): string {
+function nameAndTag(image: string): string {
   return shortReference(image).split("@")[0] ?? image;
 }

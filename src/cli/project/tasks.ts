@@ -20,7 +20,7 @@ function parseIndex(text: string): number {
 
 /**
  * Returns the running tasks on reachable nodes, or only those of replica `index`. Tasks that are being stopped come
- * last. Throws `unavailable` if there is none.
+ * last. Throws `unavailable` if there is none. A task's `unseenSince` is set if its node is unreachable.
  */
 export async function findRunningTasks(
   context: CliContext,

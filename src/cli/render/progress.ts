@@ -55,8 +55,8 @@ export class ProgressPrinter {
    * healthy tasks has changed. The task lines already show that.
    */
   #printService(service: ProgressView): void {
-    const news = service.done ? "done" : `${service.state}/${withoutRepetitions(service)}`;
-    const key = `${service.serviceId}/${news}`;
+    const stateAndMessage = service.done ? "done" : `${service.state}/${withoutRepetitions(service)}`;
+    const key = `${service.serviceId}/${stateAndMessage}`;
     if (!service.done && this.#printedStates.has(key)) return;
     this.#printedStates.add(key);
     this.#printIfChanged(service.serviceId, formatServiceSummary(service, plain));
@@ -72,11 +72,11 @@ export class ProgressPrinter {
     const status = formatTaskStatus(task, plain);
     // Print nothing for a task that was already healthy when the command began, or that is about to be assigned to a
     // node.
-    const isNoNews = task.reason === "" && (task.node === undefined || (this.#isFirstUpdate && task.healthy === true));
+    const isSkipped = task.reason === "" && (task.node === undefined || (this.#isFirstUpdate && task.healthy === true));
     const hasChanged = this.#lastLineByKey.get(task.id) !== status;
-    this.#lastLineByKey.set(task.id, task.node === undefined && isNoNews ? "" : status);
+    this.#lastLineByKey.set(task.id, task.node === undefined && isSkipped ? "" : status);
     const node = task.node === undefined ? "" : ` on ${task.node}`;
-    if (hasChanged && !isNoNews) this.printLine(`${labelOf(task, service)}${node}: ${status}`);
+    if (hasChanged && !isSkipped) this.printLine(`${labelOf(task, service)}${node}: ${status}`);
   }
 
   #printLastOutput(task: TaskView): void {
@@ -152,7 +152,7 @@ function formatTaskStatus(task: TaskView, paint: Paint): string {
 }
 
 function formatServiceSummary(service: ProgressView, paint: Paint): string {
-  // These services have no task that could be healthy.
+  // A stopped or completed service has no task that could be healthy, so its line has no healthy count.
   if (service.state === "converged" && /^(stopped|completed)\b/.test(service.message))
     return `${service.service}: ${paint(toneOfService(service), sanitize(service.message))}`;
   const label = STATE_LABELS[service.state] ?? service.state.replaceAll("_", " ");

@@ -44,8 +44,8 @@ export function formatHostPort({ hostIp, published, target, protocol }: TaskView
 }
 
 /**
- * Formats a task's state, such as "running (healthy)", "failed, attempt 3", or "unknown (was running)" while its
- * node is lost (`unseenSince` is set).
+ * Formats a task's state, such as "running (healthy)" or "failed, attempt 3". The state reads "unknown (was running)"
+ * while the task's node is lost (`unseenSince` is set) or is not responding (`nodeSilent`).
  */
 export function formatTaskState(task: TaskView): string {
   if (task.unseenSince !== undefined || task.nodeSilent === true) return `unknown (was ${task.state})`;

@@ -217,13 +217,13 @@ async function buildAndSend(context: CliContext, stack: string, builds: readonly
   for (const spec of builds)
     for (const name of registryNames(spec))
       pushedDigests.set(normalizeImageName(name), await pushToRegistry(context, spec.service, name));
-  const pushedImages = await nameImages(context, uploads);
+  const uploadedImages = await nameImages(context, uploads);
   const images = new Map<string, string>();
   for (const spec of clusterBuilds) {
-    const pushedImage = pushedImages.findLast(({ name }) => name === localNameOf(spec));
-    if (pushedImage === undefined) continue;
-    printInfo(context, `${spec.service}: ${describePushedImage(pushedImage)}`);
-    images.set(spec.image, pushedImage.reference);
+    const uploadedImage = uploadedImages.findLast(({ name }) => name === localNameOf(spec));
+    if (uploadedImage === undefined) continue;
+    printInfo(context, `${spec.service}: ${describePushedImage(uploadedImage)}`);
+    images.set(spec.image, uploadedImage.reference);
   }
   return { images, pushedDigests };
 }
@@ -301,10 +301,13 @@ export function renderBuildArguments(spec: BuildSpec): readonly string[] {
   ];
 }
 
-/** In Compose, the path of a Dockerfile is relative to the context. For the docker command, it is relative to the current directory. */
-function dockerfilePath(context: string, dockerfile: string | undefined): string | undefined {
-  if (dockerfile === undefined || dockerfile.startsWith("/") || !context.startsWith("/")) return dockerfile;
-  return `${context}/${dockerfile}`;
+/**
+ * Returns the Dockerfile's path for `docker build`. In Compose, the path is relative to the build context. For
+ * `docker build`, it is relative to the current directory.
+ */
+function dockerfilePath(buildContext: string, dockerfile: string | undefined): string | undefined {
+  if (dockerfile === undefined || dockerfile.startsWith("/") || !buildContext.startsWith("/")) return dockerfile;
+  return `${buildContext}/${dockerfile}`;
 }
 
 /**

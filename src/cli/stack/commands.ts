@@ -164,16 +164,17 @@ export async function deployStack(
   if (flags.dryRun) return;
   // Also wait for the removal of services that are no longer in the file.
   const servicesAfter = await client("GET /v1/services", { stack: stack.name });
-  const awaitedAfter = servicesAfter.map((service) => {
-    // Use the plan to decide whether a service was unchanged. Its current version cannot show that, because a failed
-    // update may already have been rolled back.
+  const withExpectedVersions = servicesAfter.map((service) => {
+    // For an unchanged service, a rollback to its version from before the deployment does not fail the wait
+    // (`acceptVersion`). Use the plan to decide whether a service was unchanged. Its current version cannot show that,
+    // because a failed update may already have been rolled back.
     const isUnchanged = plan.steps.some(
       ({ kind, subject }) => kind === "unchanged" && subject.kind === "service" && subject.name === service.name,
     );
     const before = isUnchanged ? servicesBefore.find(({ id }) => id === service.id) : undefined;
     return { ...(before === undefined ? {} : acceptVersion(before)), ...expectVersion(service) };
   });
-  const services = new Map([...servicesBefore, ...awaitedAfter].map((service) => [service.id, service]));
+  const services = new Map([...servicesBefore, ...withExpectedVersions].map((service) => [service.id, service]));
   const awaited = [...services.values()].filter(
     ({ name }) => !isPartial || stack.services.some((one) => one.name === name),
   );

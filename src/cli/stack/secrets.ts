@@ -31,6 +31,7 @@ export async function readSecrets(
   return secrets;
 }
 
+/** For an encrypted file, `by` names the tool that encrypted it. */
 async function readSecretValue(context: CliContext, source: SecretSource): Promise<Uint8Array> {
   const { from } = source;
   switch (from.kind) {

@@ -90,6 +90,7 @@ async function runRestore(this: CliContext, flags: Flags, file?: string): Promis
     throw new DavitError("invalid_input", "name either a file or --from, not both");
   const archive = flags.from === undefined ? await readInput(this, file) : await readBackupFromNode(this, flags.from);
   const backup = archive === undefined ? undefined : await unpackBackup(archive);
+  // `service` is the coordinator's systemd service, if one is installed.
   const service = flags.dataDir === undefined ? findService() : undefined;
   const dataDir = service?.dataDir ?? resolve(this.cwd, flags.dataDir ?? defaultDataDir(this));
   const request = { dataDir, force: flags.force, ...(backup === undefined ? {} : { backup }) };

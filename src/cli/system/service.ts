@@ -20,7 +20,7 @@ const PACKAGED_UNIT_PATH = `/usr/lib/systemd/system/${UNIT_NAME}`;
  */
 const READY_TIMEOUT_MS = 15_000;
 /**
- * The extended timeout that applies while the coordinator's process is still running, in case the host is just slow or
+ * The longer timeout that applies while the coordinator's first process is still running. The host may just be slow or
  * busy.
  */
 const SLOW_START_TIMEOUT_MS = 120_000;
@@ -86,7 +86,7 @@ export function systemctl(...args: string[]): void {
 
 export async function waitUntilReady(context: CliContext, dataDir: string): Promise<void> {
   const client = await connectTo({ kind: "socket", path: `${dataDir}/davit.sock` }, context.env);
-  const read = (): Promise<{ readonly error: unknown } | undefined> =>
+  const checkHealth = (): Promise<{ readonly error: unknown } | undefined> =>
     client("GET /v1/health").then(
       () => undefined,
       (error: unknown) => ({ error }),
@@ -95,7 +95,7 @@ export async function waitUntilReady(context: CliContext, dataDir: string): Prom
   const isSameProcess = (): boolean => Number(pid) > 0 && readProperty("MainPID") === pid;
   const startMs = context.nowMs();
   const failure = await poll(context, {
-    read,
+    read: checkHealth,
     isDone: (result) => result === undefined || (context.nowMs() - startMs >= READY_TIMEOUT_MS && !isSameProcess()),
     timeoutMs: SLOW_START_TIMEOUT_MS,
   });

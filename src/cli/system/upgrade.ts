@@ -90,6 +90,7 @@ async function runUpgrade(this: CliContext, flags: Flags): Promise<void> {
   const sudoPassword = flags.sudoPasswordStdin ? (await this.readStdin()).replace(/\r?\n$/, "") : undefined;
   const host = await this.coordinatorHost(sudoPassword);
   const upgrader = new NodeUpgrader(this, flags, sudoPassword);
+  // Without access to the coordinator's machine, only the nodes can be upgraded.
   if (host === undefined) {
     await requireSameVersion(this);
     const steps = planNodes(await waitForSettledNodes(this));
@@ -98,7 +99,7 @@ async function runUpgrade(this: CliContext, flags: Flags): Promise<void> {
     return;
   }
   const facts = await inspectCoordinator(host);
-  // An interrupted upgrade may have left the coordinator stopped.
+  // An interrupted upgrade may have left the coordinator stopped. It then has a systemd unit, but no running binary.
   if (facts.unit !== "" && facts.runningHash === "") await startCoordinator(host.shell, facts);
   if (flags.back) return await downgradeCluster(this, flags, host, facts, upgrader);
   await upgradeCluster(this, flags, host, facts, upgrader);
@@ -125,6 +126,7 @@ async function upgradeCluster(
     });
   const step = planCoordinator(facts, target, await readSupportedFormats(target.path));
   const problems = [...findNodeProblems(steps, targets), ...(await upgrader.findLoginProblems(steps))];
+  // An object is not a step. It describes why the coordinator cannot be upgraded.
   if (typeof step === "object") return throwIfProblems([step, ...problems]);
   throwIfProblems(problems);
   const isUpToDate = step === "none" && (await areNodesUpToDate(context, steps));
@@ -161,7 +163,7 @@ async function uploadOtherArchitectures(
   targets: ReadonlyMap<Architecture | undefined, TargetBinary>,
   coordinatorArch: Architecture | undefined,
 ): Promise<void> {
-  // A package already contains these binaries.
+  // If davit was installed from a Debian package, that package already contains these binaries.
   if (binary === "" || packageName !== "") return;
   for (const [architecture, { path, sha256 }] of targets) {
     if (architecture === coordinatorArch || architecture === undefined) continue;

@@ -70,8 +70,9 @@ export type CoordinatorFacts = {
   readonly dataDir: string;
   /** The hash of the running binary. */
   readonly runningHash: string;
-  /** The path of the binary that the unit starts. The next field, `installedHash`, is the hash of that file. */
+  /** The path of the binary that the unit starts. */
   readonly binary: string;
+  /** The hash of the file at `binary`. */
   readonly installedHash: string;
   /** True if a previous version is stored next to the binary. */
   readonly hasPreviousBinary: boolean;

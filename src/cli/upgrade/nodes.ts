@@ -20,6 +20,7 @@ export class NodeUpgrader {
   readonly #sudoPassword: string | undefined;
   readonly #printer: JoinProgressPrinter;
   readonly #prompts: JoinPrompts;
+  /** The SSH user that added each node to the cluster, by node name. */
   #joinUsers: Promise<ReadonlyMap<string, string>> | undefined;
 
   constructor(context: CliContext, flags: LoginFlags, sudoPassword: string | undefined) {
@@ -49,7 +50,10 @@ export class NodeUpgrader {
     return problems;
   }
 
-  /** Resolves when the node is ready with the new agent. Rejects with the coordinator's error. */
+  /**
+   * Resolves when the node is ready with the new agent. Rejects with the coordinator's error. The request's field
+   * `previous` marks a downgrade.
+   */
   async upgrade({ node, method }: NodeStep, isDowngrade: boolean): Promise<void> {
     const client = await this.#context.client();
     const versionOption = isDowngrade ? { previous: isDowngrade } : {};
@@ -75,7 +79,7 @@ export class NodeUpgrader {
 
   /**
    * Resolves the SSH user and keys for a node. The flags take precedence over ~/.ssh/config. Without --user, it prefers
-   * the SSH user that added the node to the cluster.
+   * the SSH user that added the node to the cluster. `lockedKeys` are key files that need a passphrase.
    */
   async #resolveLogin(client: DavitClient, { name, address }: NodeView) {
     const { resolveTarget } = await import("../../ssh/config/resolve.ts");

@@ -23,7 +23,10 @@ export type CoordinatorStep = "none" | "restart" | "replace";
  */
 export type NodeStep = { readonly node: NodeView; readonly method: "agent" | "login" | "skip" };
 
-/** Decides what to do with the coordinator, or returns why it cannot be upgraded. */
+/**
+ * Decides what to do with the coordinator, or returns why it cannot be upgraded. `formats` holds the versions of the
+ * database schema and of the agent protocol in the new binary.
+ */
 export function planCoordinator(
   facts: CoordinatorFacts,
   target: TargetBinary,

@@ -16,11 +16,14 @@ const NODE_STEP_LABELS: Readonly<Record<NodeStep["method"], string>> = {
   skip: "not connected: skip",
 };
 
-export function renderPlan(step: keyof typeof COORDINATOR_STEP_LABELS, steps: readonly NodeStep[]): string {
-  const rows = steps.map(({ node, method }) => [node.name, node.agentVersion, NODE_STEP_LABELS[method]]);
+export function renderPlan(
+  coordinatorStep: keyof typeof COORDINATOR_STEP_LABELS,
+  nodeSteps: readonly NodeStep[],
+): string {
+  const rows = nodeSteps.map(({ node, method }) => [node.name, node.agentVersion, NODE_STEP_LABELS[method]]);
   const table = renderTable(
     ["WHERE", "VERSION", "WHAT"],
-    [["coordinator", "", COORDINATOR_STEP_LABELS[step]], ...rows],
+    [["coordinator", "", COORDINATOR_STEP_LABELS[coordinatorStep]], ...rows],
   );
   return `${table}\nNodes are changed one after the other. Containers keep running, except that functions are updated if their runtime changes.`;
 }

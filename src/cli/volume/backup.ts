@@ -219,7 +219,7 @@ export const volumeSnapshots = buildCommand<
   async func({ json, node, ...flags }, ref) {
     const client = await this.client();
     const from = sourceOf(flags);
-    const reader = node === undefined ? {} : { node };
+    const nodeField = node === undefined ? {} : { node };
     if (from !== undefined) {
       const volume = from.volume ?? ref;
       if (volume === undefined)
@@ -230,7 +230,7 @@ export const volumeSnapshots = buildCommand<
             hint: "name the volume: davit volume snapshots VOLUME --from PLACE",
           },
         );
-      const body = { from, ...reader };
+      const body = { from, ...nodeField };
       const found = await client("POST /v1/volumes/{ref}/snapshots/search", { ref: ref ?? volume, body });
       return printSnapshots(
         this,
@@ -246,7 +246,7 @@ export const volumeSnapshots = buildCommand<
     const errors: DavitError[] = [];
     for (const { id, name } of volumes) {
       try {
-        for (const snapshot of await client("GET /v1/volumes/{ref}/snapshots", { ref: id, ...reader }))
+        for (const snapshot of await client("GET /v1/volumes/{ref}/snapshots", { ref: id, ...nodeField }))
           snapshots.push({ volume: name, ...snapshot });
       } catch (error) {
         if (!(error instanceof DavitError)) throw error;

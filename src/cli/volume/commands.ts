@@ -249,13 +249,16 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
     for (const volume of kept) printInfo(this, describeKeptData(volume));
     if (unused.length + withStaleData.length === 0) return printResult(this, "there is nothing to delete");
     const sizes = await listIfSupported(client("GET /v1/volume-sizes"));
-    const isAway = (node: string): boolean => downNodes.includes(node) || !nodeViews.some(({ name }) => name === node);
+    const isDownOrRemoved = (node: string): boolean =>
+      downNodes.includes(node) || !nodeViews.some(({ name }) => name === node);
     for (const { name, nodes } of withStaleData)
       if (nodes.length === 0)
         printInfo(this, `warning: ${name} has no current data, so its old data may be all that is left`);
     for (const { name, oldOn = [], lastUsed } of withStaleData)
       for (const node of oldOn) {
-        const note = isAway(node) ? " (the node is down; the copy may have writes that no other node has)" : "";
+        const note = isDownOrRemoved(node)
+          ? " (the node is down; the copy may have writes that no other node has)"
+          : "";
         const size = withNote(renderSize(sizes, name, node), renderLastUse(lastUsed, node, this.nowMs()));
         printResult(this, `old copy of ${name} on ${node}: ${size}${note}`);
       }
@@ -345,7 +348,7 @@ function warnIfNoKnownData(
 
 /**
  * Returns one line for each node that still has data waiting for deletion. `isKept` means that the volume still exists
- * and only its stale data is deleted.
+ * and only its stale data is deleted. `isPartial` marks incomplete data, such as the leftovers of a move.
  */
 function renderDeletions(deletions: readonly VolumeDeletionView[]): readonly string[] {
   return deletions.flatMap(({ volume, isKept, isPartial, nodes }) =>

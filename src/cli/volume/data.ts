@@ -180,7 +180,7 @@ export const volumeMove = buildCommand<
 
 /**
  * Prints whether davit keeps or deletes the old copies on the target node of a move. `before` lists the volumes as they
- * were before the move started.
+ * were before the move started. `oldOn` lists the nodes that have an old copy of a volume.
  */
 async function printOldCopies(context: CliContext, before: readonly VolumeView[], to: string): Promise<void> {
   const ids = before.filter(({ oldOn, transfer }) => oldOn?.includes(to) && transfer === undefined).map(({ id }) => id);
@@ -199,8 +199,8 @@ async function printOldCopies(context: CliContext, before: readonly VolumeView[]
 /**
  * Waits for a volume transfer and prints its progress, then waits for the volume's services. Returns false with
  * `--detach` or after Ctrl-C. Ctrl-C does not cancel the transfer. Throws if the transfer fails permanently. Also
- * throws after a timeout, but the transfer then continues in the background. The progress line omits the `sleeping`
- * services: those that are stopped, or scaled down because they are idle (`asleep`).
+ * throws after a timeout, but the transfer then continues in the background. The progress line omits services that are
+ * stopped, or scaled down because they are idle (`asleep`).
  */
 export async function waitForTransfer(
   context: CliContext,
@@ -212,13 +212,13 @@ export async function waitForTransfer(
     return false;
   }
   const client = await context.client();
-  const sleeping = (await client("GET /v1/services"))
+  const inactiveServices = (await client("GET /v1/services"))
     .filter(({ asleep, stopped }) => asleep === true || stopped === true)
     .map((service) => service.name);
   const transferred = await waitForChange(context, {
     read: () => client("GET /v1/volumes/{ref}", { ref: id }),
     isDone: ({ transfer }) => transfer === undefined,
-    describe: (volume) => describeTransfer(volume, sleeping),
+    describe: (volume) => describeTransfer(volume, inactiveServices),
     timeoutMs: flags.timeout ?? Infinity,
     operation: "the transfer",
     progressCommand: `davit volume inspect ${name}`,
@@ -251,8 +251,8 @@ function timeoutError(name: string, { from, message }: TransferView, timeoutMs: 
  * Returns the progress line of a transfer. `isHeld` means that the volume is locked, and its services are stopped,
  * until the data is in place.
  */
-function describeTransfer({ name, services = [], transfer }: VolumeView, sleeping: readonly string[]): string {
-  const serviceList = services.filter((service) => !sleeping.includes(service)).join(", ");
+function describeTransfer({ name, services = [], transfer }: VolumeView, inactiveServices: readonly string[]): string {
+  const serviceList = services.filter((service) => !inactiveServices.includes(service)).join(", ");
   const route = transfer?.from === undefined ? `on ${transfer?.to}` : `from ${transfer.from} to ${transfer.to}`;
   const status =
     transfer?.isHeld === true

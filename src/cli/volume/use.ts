@@ -27,10 +27,13 @@ export const volumeUse = buildCommand<{ readonly node?: string }, [string], CliC
       if (await waitForTransfer(this, volume, { detach: false })) await printOutcome(this, volume.id);
       return;
     }
-    for (const { id, name, nodes, oldOn = [] } of await client("GET /v1/volumes")) {
+    for (const { id, name, nodes, oldOn: nodesWithOldCopy = [] } of await client("GET /v1/volumes")) {
       const previousNodes = before.find((other) => other.id === id)?.nodes ?? nodes;
       if (id !== volume.id && previousNodes.join() === nodes.join()) continue;
-      const note = oldOn.length === 0 ? "" : `; the data on ${oldOn.join(", ")} stays until davit volume prune`;
+      const note =
+        nodesWithOldCopy.length === 0
+          ? ""
+          : `; the data on ${nodesWithOldCopy.join(", ")} stays until davit volume prune`;
       printResult(this, `${name} is used on ${nodes.join()} from now on${note}`);
     }
   },

@@ -43,7 +43,7 @@ export function keyRow(support: Support, note = "", options: RowOptions = {}): K
   return { support, note, ...options };
 }
 
-/** Gives several keys of one parent the same row: `rowsUnder("services.*.healthcheck", davit, "interval timeout")`. */
+/** Gives several keys of one parent the same row: `rowsUnder("services.*.healthcheck", row, "interval timeout")`. */
 export function rowsUnder(parent: string, row: KeyRow, names: string): KeyTable {
   return Object.fromEntries(names.split(" ").map((name) => [`${parent}.${name}`, row]));
 }

@@ -35,7 +35,9 @@ import {
 import { readCommandLine } from "../spec/command-line.ts";
 import { type KeyTable, rowsUnder, keyRow } from "./row.ts";
 
+/** The row for a key that is passed to Docker. */
 const engine = keyRow("engine");
+/** The row for a key that davit implements itself. */
 const davit = keyRow("davit");
 const mergedByName = keyRow("davit", "", { merge: "named" });
 const windowsOnlyNote = "it is only for Windows containers";

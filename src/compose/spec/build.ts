@@ -41,6 +41,7 @@ export type BuildSpec = {
 
 const PATTERN = "services.*.build";
 
+/** The inputs for reading `build`. This is not Docker's build context, which is `BuildSpec.context`. */
 export type BuildContext = {
   readonly reader: Reader;
   readonly directory: string;
@@ -62,7 +63,7 @@ export function readBuild(context: BuildContext, stack: string, name: string, se
   return {
     service: name,
     image,
-    context: readContext(context, map, path, node),
+    context: readDockerContext(context, map, path, node),
     args: readArgs(context, get(map, "args"), `${path}.args`),
     labels: reader.textMap(get(map, "labels"), `${path}.labels`),
     extraHosts: [...reader.pairs(get(map, "extra_hosts"), `${path}.extra_hosts`)].map(
@@ -107,7 +108,7 @@ function expandShortSyntax(node: ComposeNode): MapNode {
   return { kind: "map", at: node.at, entries: new Map([["context", { keyAt: node.at, node }]]) };
 }
 
-function readContext(
+function readDockerContext(
   { reader, directory, environment }: BuildContext,
   map: MapNode,
   path: string,

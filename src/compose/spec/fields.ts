@@ -26,8 +26,9 @@ export function readFields(
   for (const [key, { node }] of map?.entries ?? []) {
     const field = rows.get(key)?.[part];
     if (field === undefined || nonNull(node) === undefined) continue;
-    const value = field[1](reader, node, `${path}.${key}`);
-    if (value !== undefined) fields[field[0]] = value;
+    const [fieldName, readValue] = field;
+    const value = readValue(reader, node, `${path}.${key}`);
+    if (value !== undefined) fields[fieldName] = value;
   }
   return fields;
 }

@@ -32,8 +32,9 @@ export type LocalMount = {
 
 type LocalFolder = Omit<LocalMount, "mustExist"> & {
   readonly at: SourceLocation;
+  /** The key path in the Compose file, for messages. It is not a file path. */
   readonly path: string;
-  /** The normalized path, as stored in the stack. */
+  /** The normalized path of the folder, as stored in the stack. */
   readonly folder: string;
 };
 

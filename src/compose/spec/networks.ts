@@ -38,18 +38,18 @@ export function readNetworks(
     });
   }
   for (const [key, map] of activeServices) {
-    const mode = networkOfMode(map);
-    if (mode === undefined || networks.has(mode)) continue;
-    const declaredNetwork = [...networks.values()].find(({ name }) => name === mode);
+    const network = networkNamedByMode(map);
+    if (network === undefined || networks.has(network)) continue;
+    const declaredNetwork = [...networks.values()].find(({ name }) => name === network);
     if (declaredNetwork === undefined)
       reader.warning(
         get(map, "network_mode")?.at ?? map.at,
         `services.${key}.network_mode`,
-        `'${mode}' is not a mode, so davit treats it as a network of another stack; the modes are ${MODES.join(", ")}`,
+        `'${network}' is not a mode, so davit treats it as a network of another stack; the modes are ${MODES.join(", ")}`,
       );
     networks.set(
-      mode,
-      declaredNetwork ?? { name: mode, stack, driver: "davit", internal: false, labels: {}, external: true },
+      network,
+      declaredNetwork ?? { name: network, stack, driver: "davit", internal: false, labels: {}, external: true },
     );
   }
   checkFixedAddresses(reader, root, activeServices);
@@ -67,7 +67,7 @@ export function readAttachments(
   nameOf: (key: string) => string | undefined,
   declaredKeys: () => Iterable<string>,
 ): readonly NetworkAttachment[] {
-  const modeNetwork = networkOfMode(service);
+  const modeNetwork = networkNamedByMode(service);
   if (modeNetwork !== undefined) return attachment(nameOf(modeNetwork), []);
   const node = get(service, "networks");
   if (node === undefined || nonNull(node) === undefined) return attachment(nameOf("default"), []);
@@ -96,7 +96,7 @@ function attachment(network: string | undefined, aliases: readonly string[]): Ne
 }
 
 /** Returns the network that `network_mode` names, if any. The service then joins only that network. */
-function networkOfMode(service: MapNode): string | undefined {
+function networkNamedByMode(service: MapNode): string | undefined {
   const node = get(service, "network_mode");
   const text = node?.kind === "scalar" ? node.text : "";
   return /^[a-zA-Z0-9][\w.-]*$/.test(text) && !MODES.some((mode) => mode === text) ? text : undefined;
@@ -113,7 +113,7 @@ export function readNetworkMode(reader: Reader, service: MapNode, path: string):
       `${path}.network_mode`,
       `'${text}' is not supported: tasks of two services may run on different nodes`,
     );
-  const mode = networkOfMode(service) ?? reader.oneOf(node, `${path}.network_mode`, MODES);
+  const mode = networkNamedByMode(service) ?? reader.oneOf(node, `${path}.network_mode`, MODES);
   if (mode === undefined || mode === "bridge" || mode === "default") return undefined;
   const locationOf = (key: string): SourceLocation => service.entries.get(key)?.keyAt ?? node.at;
   if (nonNull(get(service, "networks")) !== undefined)

@@ -16,6 +16,7 @@ export function warnAboutOneShots(
   activeServices: readonly (readonly [string, MapNode])[],
   services: readonly ServiceSpec[],
 ): void {
+  // If other services in the file set `restart`, its author probably left the key out on purpose.
   const fileUsesRestart = activeServices.some(([, map]) => hasKey(map, "restart"));
   const neededByOthers = new Set(services.flatMap(({ dependsOn = [] }) => dependsOn.map(({ service }) => service)));
   for (const [index, [key, map]] of activeServices.entries()) {

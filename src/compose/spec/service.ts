@@ -62,6 +62,7 @@ export type ServiceContext = {
   readonly secrets: Secrets;
   readonly localMounts: LocalMounts;
   readonly unnamedVolumes: UnnamedVolumes;
+  /** The number of characters that may still be read from env files. */
   readonly envChars: { left: number };
   readonly nextRunTime: NextRunTime;
   readonly volumes: DeclaredVolumes;

@@ -51,7 +51,7 @@ export class Assembler {
   readonly #read: ReadFile;
   readonly #nameOf: (path: string) => string;
   readonly #diagnostics: Diagnostics;
-  readonly #trees = new Map<Project, Map<string, MapNode | undefined>>();
+  readonly #extendedTrees = new Map<Project, Map<string, MapNode | undefined>>();
   readonly #parseCache = new Map<SourceFile, MapNode | undefined>();
   #nodeCount = 0;
 
@@ -65,6 +65,7 @@ export class Assembler {
 
   /**
    * Merges the files into one tree and resolves `extends` and `include`. Returns undefined if no file could be read.
+   * `chain` holds the paths of the files that include these files, directly or indirectly.
    */
   assemble(files: readonly SourceFile[], project: Project, chain: readonly string[] = []): MapNode | undefined {
     let merged: MapNode | undefined;
@@ -148,8 +149,8 @@ export class Assembler {
 
   /** Loads a file that `extends` refers to. It is read once, even if several services use it. */
   #loadExtendedFile(path: string, at: SourceLocation, keyPath: string, project: Project): MapNode | undefined {
-    const trees = this.#trees.get(project) ?? new Map<string, MapNode | undefined>();
-    this.#trees.set(project, trees);
+    const trees = this.#extendedTrees.get(project) ?? new Map<string, MapNode | undefined>();
+    this.#extendedTrees.set(project, trees);
     if (trees.has(path)) return trees.get(path);
     const file = this.#readSourceFile(path, at, keyPath);
     const tree = file === undefined ? undefined : this.#interpolatedTree(file, project);

@@ -2,7 +2,7 @@
 
 import type { FolderEntry } from "../../core/model/folder-contents.ts";
 
-/** The result of reading a path. `isExecutable` means that anyone may execute the file. */
+/** The result of reading a path. `isExecutable` means that the file has at least one execute bit set. */
 export type FileContent =
   | { readonly kind: "file"; readonly bytes: Uint8Array; readonly isExecutable: boolean }
   /** `contents` reads the files in the directory. */

@@ -13,7 +13,7 @@ export type EnvFile = {
 
 /**
  * Matches a name and its separator. A name without a separator takes its value from the variables that are already set.
- * Slashes are allowed because label names use them.
+ * Slashes are allowed because label names use them. The last group is empty, and matches only if there is no separator.
  */
 const NAME = /(?:export[^\S\n]+)?([\p{L}\p{N}_.\-[\]][\p{L}\p{N}_.\-[\]/]*)[^\S\n]*(?:[=:][^\S\n]*|(?=\n|$)())/uy;
 /**
@@ -44,8 +44,8 @@ class EnvReader implements EnvFile {
   readonly #scope: Record<string, string>;
   #offset = 0;
   /**
-   * The offset and line number from the last lookup. The next lookup continues from here, so that no line is counted
-   * twice.
+   * The offset and line number from the last call of `#lineOf`. The next call continues from here, so that no line is
+   * counted twice.
    */
   #lastCounted = { at: 0, line: 1 };
 

@@ -28,17 +28,17 @@ export type Interpolated = {
 };
 
 /** Collects the missing and used variables while one string is expanded. */
-type Trace = { readonly missing: string[]; readonly used: string[] };
+type VariableUsage = { readonly missing: string[]; readonly used: string[] };
 
 class InterpolationError extends Error {}
 
 /** Throws an error with a readable message if a required variable is missing, or if `${` has no closing brace. */
 export function interpolateText(text: string, environment: Environment): Interpolated {
-  const trace: Trace = { missing: [], used: [] };
-  return { text: expand(text, environment, trace, 0), ...trace };
+  const usage: VariableUsage = { missing: [], used: [] };
+  return { text: expand(text, environment, usage, 0), ...usage };
 }
 
-function expand(text: string, environment: Environment, trace: Trace, depth: number): string {
+function expand(text: string, environment: Environment, usage: VariableUsage, depth: number): string {
   if (depth > MAX_NESTING) throw new InterpolationError(`variables nest deeper than ${MAX_NESTING}`);
   let result = "";
   for (let index = 0; index < text.length;) {
@@ -52,11 +52,11 @@ function expand(text: string, environment: Environment, trace: Trace, depth: num
       index = dollar + 2;
     } else if (rest.startsWith("{")) {
       const end = findClosingBrace(text, dollar + 1);
-      result += expandBraces(text.slice(dollar + 2, end), environment, trace, depth);
+      result += expandBraces(text.slice(dollar + 2, end), environment, usage, depth);
       index = end + 1;
     } else {
       const name = NAME.exec(rest)?.[0];
-      result += name === undefined ? "$" : expandName(name, environment, trace);
+      result += name === undefined ? "$" : expandName(name, environment, usage);
       index = dollar + 1 + (name?.length ?? 0);
     }
   }
@@ -72,35 +72,35 @@ function findClosingBrace(text: string, open: number): number {
   throw new InterpolationError(`'${text.slice(Math.max(0, open - 1), open + 20)}' has no closing brace`);
 }
 
-function expandName(name: string, environment: Environment, trace: Trace): string {
+function expandName(name: string, environment: Environment, usage: VariableUsage): string {
   const value = valueOf(environment, name);
-  trace.used.push(name);
-  if (value === undefined) trace.missing.push(name);
+  usage.used.push(name);
+  if (value === undefined) usage.missing.push(name);
   return value ?? "";
 }
 
-function expandBraces(body: string, environment: Environment, trace: Trace, depth: number): string {
+function expandBraces(body: string, environment: Environment, usage: VariableUsage, depth: number): string {
   const name = NAME.exec(body)?.[0];
   if (name === undefined)
     throw new InterpolationError(`'\${${body}}' does not begin with a variable's name; write $\${ for a literal one`);
   const rest = body.slice(name.length);
-  if (rest === "") return expandName(name, environment, trace);
+  if (rest === "") return expandName(name, environment, usage);
   const operator = OPERATOR.exec(rest)?.[0];
   if (operator === undefined)
     throw new InterpolationError(`'\${${body}}': after the name, only :- - :? ? :+ + are allowed`);
   const argument = rest.slice(operator.length);
   const value = valueOf(environment, name);
-  trace.used.push(name);
+  usage.used.push(name);
   const isSet = operator.startsWith(":") ? value !== undefined && value !== "" : value !== undefined;
   switch (operator.at(-1)) {
     case "-":
-      return isSet ? (value ?? "") : expand(argument, environment, trace, depth + 1);
+      return isSet ? (value ?? "") : expand(argument, environment, usage, depth + 1);
     case "+":
-      return isSet ? expand(argument, environment, trace, depth + 1) : "";
+      return isSet ? expand(argument, environment, usage, depth + 1) : "";
     default:
       if (isSet) return value ?? "";
       throw new InterpolationError(
-        `variable ${name} is required${argument === "" ? "" : `: ${expand(argument, environment, trace, depth + 1)}`}`,
+        `variable ${name} is required${argument === "" ? "" : `: ${expand(argument, environment, usage, depth + 1)}`}`,
       );
   }
 }

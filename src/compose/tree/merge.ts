@@ -182,6 +182,7 @@ function isSameDriver(base: ComposeNode, override: ComposeNode): boolean {
   return driver === undefined || driver === textOf(base, "driver");
 }
 
+/** Returns the path in the container of a mount or device, or its source if it has no target. */
 function targetOf(item: ComposeNode): string | undefined {
   if (item.kind === "map") return textOf(item, "target") ?? textOf(item, "source");
   const parts = scalarText(item)?.split(":");

@@ -51,6 +51,7 @@ export function withFunctions(
   specs: readonly ServiceSpec[],
   activeServices: readonly (readonly [string, MapNode])[],
 ): readonly ServiceSpec[] {
+  // Each group holds a service, followed by its scheduled job if it has one.
   const groups = specs.map((spec, index) => {
     const [key, map] = activeServices[index] ?? ["", undefined];
     const extension = nodeAt(map, "x-davit");
@@ -86,13 +87,13 @@ function withCode(context: Context, spec: ServiceSpec, node: ComposeNode, path: 
   const { mounts } = template.container;
   if (mounts.some(({ target }) => `${target}/`.startsWith(`${BUNDLE_FOLDER}/`)))
     reader.problem(node.at, path, `needs ${BUNDLE_FOLDER} for its code: choose another target for the mount there`);
-  const code =
+  const codeMount =
     file === ""
       ? reader.problem(node.at, path, "needs a file, such as ./hello.ts")
       : bundleMount(context, file, node.at, path);
-  if (code === undefined) return spec;
+  if (codeMount === undefined) return spec;
   const tmpMounts = mounts.some(({ target }) => target === "/tmp") ? [] : [{ kind: "tmpfs", target: "/tmp" } as const];
-  const container = { ...template.container, mounts: [code, ...tmpMounts, ...mounts] };
+  const container = { ...template.container, mounts: [codeMount, ...tmpMounts, ...mounts] };
   const specWithCode = { ...spec, template: { ...template, container } };
   return timeoutMs === undefined
     ? specWithCode

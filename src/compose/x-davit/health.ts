@@ -43,31 +43,32 @@ const PROBE_READERS: Readonly<Record<string, ProbeReader>> = {
   },
 };
 
-const davit = keyRow("davit");
+/** The key table's row for a key that is an extension of davit. */
+const EXTENSION_ROW = keyRow("davit");
 
 export const HEALTH_KEYS: KeyTable = {
   [PATTERN]: keyRow("davit", "a health check over HTTP, TCP or gRPC, run by the node's agent"),
-  ...rowsUnder(PATTERN, davit, Object.keys(PROBE_READERS).join(" ")),
-  ...rowsUnder(PATTERN, davit, "interval timeout retries start_period start_interval"),
+  ...rowsUnder(PATTERN, EXTENSION_ROW, Object.keys(PROBE_READERS).join(" ")),
+  ...rowsUnder(PATTERN, EXTENSION_ROW, "interval timeout retries start_period start_interval"),
   ...Object.assign(
     {},
-    ...Object.entries(PROBE_READERS).map(([kind, { keys }]) => rowsUnder(`${PATTERN}.${kind}`, davit, keys)),
+    ...Object.entries(PROBE_READERS).map(([kind, { keys }]) => rowsUnder(`${PATTERN}.${kind}`, EXTENSION_ROW, keys)),
   ),
 };
 
 export function readProbe(reader: Reader, node: ComposeNode | undefined, path: string): Probe | undefined {
   const map = reader.section(node, path, PATTERN);
   if (map === undefined) return undefined;
-  const configuredProbes = Object.entries(PROBE_READERS).flatMap(([name, kind]) => {
+  const configuredProbes = Object.entries(PROBE_READERS).flatMap(([name, probeReader]) => {
     const section = reader.section(get(map, name), `${path}.${name}`, `${PATTERN}.${name}`);
-    return section === undefined ? [] : [{ name, kind, section }];
+    return section === undefined ? [] : [{ name, probeReader, section }];
   });
   const [first, second] = configuredProbes;
   if (first === undefined || second !== undefined) {
     const forms = Object.entries(PROBE_READERS).map(([name, { keys }]) => `${name}: {${keys.replaceAll(" ", ", ")}}`);
     return reader.problem(map.at, path, `needs either ${forms.join(" or ")}`);
   }
-  return first.kind.read(reader, first.section, `${path}.${first.name}`);
+  return first.probeReader.read(reader, first.section, `${path}.${first.name}`);
 }
 
 function readPort(reader: Reader, map: MapNode, path: string): number | undefined {

@@ -17,6 +17,7 @@ import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 import { type KeyTable, rowsUnder, keyRow } from "../keys/row.ts";
 import type { Reader } from "../spec/reader.ts";
 
+/** The path of a route in the key table. */
 const PATTERN = "services.*.x-davit.ingress";
 
 export const INGRESS_KEYS: KeyTable = {
@@ -94,7 +95,7 @@ function readRoute(
   reader: Reader,
   map: MapNode,
   keyPath: string,
-  { exposed: ports, declared }: ContainerPorts,
+  { exposed, declared }: ContainerPorts,
 ): IngressSpec | undefined {
   const host = reader.text(get(map, "host"), `${keyPath}.host`);
   const port = get(map, "port") === undefined ? declared[0] : reader.number(get(map, "port"), `${keyPath}.port`, PORT);
@@ -109,21 +110,21 @@ function readRoute(
   if (host === undefined || port === undefined) return undefined;
   const invalidReason = hostProblem(host) ?? pathProblem(routePath);
   if (invalidReason !== undefined) return reader.problem(get(map, "host")?.at ?? map.at, keyPath, invalidReason);
-  if (ports.length > 0 && !ports.includes(port))
+  if (exposed.length > 0 && !exposed.includes(port))
     return reader.problem(
       get(map, "port")?.at ?? map.at,
       `${keyPath}.port`,
-      `${port} is not a port of the containers (${ports.join(", ")}): correct it, or add it to 'expose'`,
+      `${port} is not a port of the containers (${exposed.join(", ")}): correct it, or add it to 'expose'`,
     );
   const options = readOptions(reader, map, keyPath);
   const httpMode = reader.oneOf(get(map, "http"), `${keyPath}.http`, ["redirect", "serve"]);
   const tls = readTls(reader, get(map, "tls"), `${keyPath}.tls`);
-  const isTcp = options.protocol === "tcp" && get(map, "tls") === undefined;
+  const isTcpWithoutTlsKey = options.protocol === "tcp" && get(map, "tls") === undefined;
   const spec: IngressSpec = {
     host,
     path: routePath,
     port,
-    tls: isTcp ? "off" : tls,
+    tls: isTcpWithoutTlsKey ? "off" : tls,
     ...(httpMode === "serve" ? { plainHttp: true } : {}),
     ...options,
   };

@@ -8,6 +8,7 @@ import { type ComposeNode, get, type MapNode, type SourceLocation } from "../tre
 import { type KeyTable, rowsUnder, keyRow } from "../keys/row.ts";
 import type { Reader } from "../spec/reader.ts";
 
+/** The path of `x-davit` in the table of Compose keys. The star stands for any service name. */
 const PATTERN = "services.*.x-davit";
 
 export const JOB_KEYS: KeyTable = {
@@ -31,14 +32,14 @@ export const JOB_KEYS: KeyTable = {
   [`${PATTERN}.job.timeout`]: keyRow("davit", "a run that takes longer fails; default: no limit"),
   [`${PATTERN}.job.history`]: keyRow("davit", "how many ended runs are kept with their logs; default: 10"),
 };
-const COUNT = { min: 1, max: 10_000, whole: true } as const;
+const COMPLETIONS_RANGE = { min: 1, max: 10_000, whole: true } as const;
 const HISTORY_RANGE = { min: 1, max: MAX_RUN_HISTORY, whole: true } as const;
 
 /** The default limit on how late a scheduled run may start. A nightly run is still useful if it starts an hour late. */
 const DEFAULT_STARTING_DEADLINE_MS = 3_600_000;
 const DEFAULT_RUN_HISTORY_LIMIT = 10;
 const DEFAULT_TIMEZONE = "UTC";
-/** The default restart policy of jobs. A task that has failed six times is unlikely to succeed. */
+/** The default restart policy of jobs. A task that still fails after five restarts is unlikely to succeed. */
 export const JOB_RESTART: RestartPolicy = { condition: "on-failure", delayMs: 1_000, maxAttempts: 5, windowMs: 0 };
 
 export type JobKeys = {
@@ -62,7 +63,7 @@ export function hasJobKeys({ schedule, after, job }: JobKeys): boolean {
 
 /** Builds the mode of a replicated job from `deploy.replicas` and `x-davit.job.completions`. */
 export function readJobMode(reader: Reader, { job }: JobKeys, replicas: number | undefined, path: string): ServiceMode {
-  const completions = reader.number(get(job, "completions"), `${path}.x-davit.job.completions`, COUNT);
+  const completions = reader.number(get(job, "completions"), `${path}.x-davit.job.completions`, COMPLETIONS_RANGE);
   if (completions === undefined) return { kind: "replicated-job", completions: replicas ?? 1, concurrency: 0 };
   return { kind: "replicated-job", completions, concurrency: Math.min(replicas ?? 1, completions) };
 }

@@ -105,24 +105,24 @@ export type PlacementOptions = Pick<
 
 /**
  * Reads the `x-davit` keys that control where tasks are placed. `ownName` is the full name of this service. The
- * function `fullName` expands the name of a service in the same Compose file, and leaves other names unchanged.
+ * function `toFullName` expands the name of a service in the same Compose file, and leaves other names unchanged.
  */
 export function readPlacementOptions(
   reader: Reader,
   extension: MapNode | undefined,
   path: string,
   ownName: string,
-  fullName: (name: string) => string,
+  toFullName: (name: string) => string,
 ): PlacementOptions {
-  const affinity = readAffinities(reader, get(extension, "affinity"), `${path}.affinity`, "affinity", fullName);
+  const affinity = readAffinities(reader, get(extension, "affinity"), `${path}.affinity`, "affinity", toFullName);
   const antiAffinity = readAffinities(
     reader,
     get(extension, "anti_affinity"),
     `${path}.anti_affinity`,
     "anti_affinity",
-    fullName,
+    toFullName,
   );
-  const colocatedService = readColocation(reader, get(extension, "with"), `${path}.with`, ownName, fullName);
+  const colocatedService = readColocation(reader, get(extension, "with"), `${path}.with`, ownName, toFullName);
   return {
     ...(affinity === undefined ? {} : { affinity }),
     ...(antiAffinity === undefined ? {} : { antiAffinity }),
@@ -137,7 +137,7 @@ function readAffinities(
   node: ComposeNode | undefined,
   path: string,
   key: "affinity" | "anti_affinity",
-  fullName: (name: string) => string,
+  toFullName: (name: string) => string,
 ): readonly Affinity[] | undefined {
   const affinities = new Map<string, Affinity>();
   for (const [index, item] of reader.list(node, path).entries()) {
@@ -149,7 +149,7 @@ function readAffinities(
       if (item.kind !== "list") reader.problem(item.at, keyPath, "must be {service: NAME, required: true or false}");
       continue;
     }
-    const service = fullName(name);
+    const service = toFullName(name);
     if (affinities.has(service)) reader.problem(item.at, keyPath, `names ${name} twice`);
     affinities.set(service, { service, required: reader.bool(get(map, "required"), `${keyPath}.required`) ?? false });
   }
@@ -166,11 +166,11 @@ function readColocation(
   node: ComposeNode | undefined,
   path: string,
   ownName: string,
-  fullName: (name: string) => string,
+  toFullName: (name: string) => string,
 ): string | undefined {
   const name = reader.text(node, path);
   if (name === undefined || node === undefined) return undefined;
-  const service = fullName(name);
+  const service = toFullName(name);
   return service === ownName ? reader.problem(node.at, path, "must be another service") : service;
 }
 

@@ -8,6 +8,7 @@ import type { Reader } from "../spec/reader.ts";
 import { parseDuration } from "../spec/values.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 
+/** The path of `x-davit` in the table of Compose keys. The star stands for any service name. */
 const PATTERN = "services.*.x-davit";
 
 export const UPDATE_KEYS: KeyTable = {
@@ -53,7 +54,7 @@ const UNTIL_PROMOTED = "until-promoted";
 const DEFAULT_CANARIES = { tasks: 1 } as const;
 const DEFAULT_WEIGHT = 100;
 const DEFAULT_KEEP_MS = 600_000;
-const WEIGHT = { min: 0, max: 100, whole: true } as const;
+const WEIGHT_RANGE = { min: 0, max: 100, whole: true } as const;
 
 /** Keys that are valid only with certain strategies. */
 const STRATEGIES_BY_KEY: Readonly<Record<string, readonly string[]>> = {
@@ -113,7 +114,7 @@ function readStrategy(reader: Reader, map: MapNode, keyPath: string): UpdateStra
       return {
         kind: "canary",
         canaries: readIntOrPercent(reader, get(map, "canaries"), `${keyPath}.canaries`) ?? DEFAULT_CANARIES,
-        weight: reader.number(get(map, "weight"), `${keyPath}.weight`, WEIGHT) ?? DEFAULT_WEIGHT,
+        weight: reader.number(get(map, "weight"), `${keyPath}.weight`, WEIGHT_RANGE) ?? DEFAULT_WEIGHT,
         ...readHold(reader, get(map, "hold"), `${keyPath}.hold`, {}),
       };
     case "blue-green":
@@ -125,6 +126,7 @@ function readStrategy(reader: Reader, map: MapNode, keyPath: string): UpdateStra
   }
 }
 
+/** Without `holdMs`, the update waits until a user promotes it. */
 type Hold = { readonly holdMs?: number };
 
 function readHold(reader: Reader, node: ComposeNode | undefined, path: string, fallback: Hold): Hold {

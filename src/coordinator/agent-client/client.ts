@@ -1,5 +1,6 @@
-// Implements the HTTP client for all requests to agents. It uses the node's second SSH connection, which carries bulk
-// data. Each request has its own socket and its own token, scoped to the endpoint. Errors name the node and the cause.
+// Implements the HTTP client for all requests to agents. It uses a separate SSH connection to the node, which carries
+// bulk data. Each request has its own socket and its own token, scoped to the endpoint. Errors name the node and the
+// cause.
 
 import { type IncomingMessage, request as httpRequest } from "node:http";
 import type { Duplex } from "node:stream";

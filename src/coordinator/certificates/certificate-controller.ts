@@ -1,6 +1,6 @@
 // Issues a certificate for every host name in a route, and renews it before it expires. The internal CA issues
 // certificates immediately. Orders to the ACME server run one at a time. `planCertificates` decides which certificates
-// are due. This file calls a due certificate a `need`. Results are stored, so the work continues after a restart.
+// are due. Results are stored, so the work continues after a restart.
 
 import {
   classifyCertificate,
@@ -86,10 +86,10 @@ export class CertificateController extends Controller {
       this.#adviceFor(record),
     );
     if (toDelete.length > 0) await queue.commit((state) => certificatesRemoved(state, toDelete));
-    for (const need of toObtain.filter(({ source }) => source === "internal")) await this.#issueInternal(need);
-    const [nextAcmeNeed] = toObtain.filter(({ source }) => source === "acme");
+    for (const required of toObtain.filter(({ source }) => source === "internal")) await this.#issueInternal(required);
+    const [nextAcmeOrder] = toObtain.filter(({ source }) => source === "acme");
     // Run one order at a time, because public ACME servers have rate limits.
-    if (nextAcmeNeed !== undefined) this.jobs.run("order", () => this.#issueAcme(nextAcmeNeed));
+    if (nextAcmeOrder !== undefined) this.jobs.run("order", () => this.#issueAcme(nextAcmeOrder));
     for (const id of this.#advice.keys()) if (!queue.state.certificate.has(id)) this.#advice.delete(id);
     const needingAdvice = [...queue.state.certificate.values()].filter((record) => this.#needsAdvice(record));
     if (needingAdvice.length > 0) this.jobs.run("renewal advice", () => this.#refreshAdvice(needingAdvice));
@@ -133,33 +133,33 @@ export class CertificateController extends Controller {
   }
 
   /** Issues a certificate from the cluster's internal CA. */
-  async #issueInternal(need: RequiredCertificate): Promise<void> {
+  async #issueInternal(required: RequiredCertificate): Promise<void> {
     const { queue, clock } = this.context;
-    const { factory: maker, seal, unseal } = this.#input;
+    const { factory, seal, unseal } = this.#input;
     const authority = await this.#ensureAuthority();
-    const keyPem = maker.newKey();
-    const chainPem = maker.newCertificate({
-      hosts: [need.name],
+    const keyPem = factory.newKey();
+    const chainPem = factory.newCertificate({
+      hosts: [required.name],
       keyPem,
       authority: { certificatePem: authority.certificatePem, keyPem: unseal(authority.sealedKey) },
       nowMs: clock.nowMs(),
       lifetimeMs: INTERNAL_CERTIFICATE_LIFETIME_MS,
     });
-    const sealed: SealedCertificate = { ...maker.describe(chainPem), sealedPem: seal(`${chainPem}${keyPem}`) };
-    await queue.commit((state) => certificateIssued(state, need, sealed));
+    const sealed: SealedCertificate = { ...factory.describe(chainPem), sealedPem: seal(`${chainPem}${keyPem}`) };
+    await queue.commit((state) => certificateIssued(state, required, sealed));
   }
 
   async #ensureAuthority(): Promise<Authority> {
     const { queue, clock } = this.context;
-    const { factory: maker, seal } = this.#input;
+    const { factory, seal } = this.#input;
     const existingAuthority = queue.state.authority.get("internal");
     if (existingAuthority !== undefined) return existingAuthority;
-    const keyPem = maker.newKey();
+    const keyPem = factory.newKey();
     const [cluster] = queue.state.cluster.values();
     const name = `davit ${cluster?.name ?? "cluster"} ${cluster?.id.slice(0, 8) ?? ""}`.trim();
     const record: Authority = {
       id: "internal",
-      certificatePem: maker.newAuthority(name, keyPem, clock.nowMs(), CA_LIFETIME_MS),
+      certificatePem: factory.newAuthority(name, keyPem, clock.nowMs(), CA_LIFETIME_MS),
       sealedKey: seal(keyPem),
       notAfterMs: clock.nowMs() + CA_LIFETIME_MS,
     };
@@ -167,23 +167,23 @@ export class CertificateController extends Controller {
     return record;
   }
 
-  async #issueAcme(need: RequiredCertificate): Promise<undefined> {
+  async #issueAcme(required: RequiredCertificate): Promise<undefined> {
     const { queue, clock, log } = this.context;
-    const { issuer, factory: maker, seal, unseal } = this.#input;
+    const { issuer, factory, seal, unseal } = this.#input;
     const { directoryUrl } = issuer;
     const account = queue.state.acmeAccount.get(directoryUrl);
-    const accountKey = account === undefined ? maker.newKey() : unseal(account.sealedKey);
+    const accountKey = account === undefined ? factory.newKey() : unseal(account.sealedKey);
     const cleanups: (() => Promise<void>)[] = [];
-    const currentCertificate = queue.state.certificate.get(need.name);
+    const currentCertificate = queue.state.certificate.get(required.name);
     const replaces =
       currentCertificate?.source === "acme" && currentCertificate.sealedPem !== undefined
         ? { replaces: unseal(currentCertificate.sealedPem) }
         : {};
     let hint = "";
     try {
-      const keyPem = maker.newKey();
+      const keyPem = factory.newKey();
       const chainPem = await issuer.issue({
-        host: need.name,
+        host: required.name,
         keyPem,
         ...replaces,
         account: {
@@ -194,18 +194,18 @@ export class CertificateController extends Controller {
             await queue.commit(() => ({ changes: [{ op: "put", kind: "acmeAccount", record }], result: undefined }));
           },
         },
-        publishChallenge: async (proof) => {
-          hint = await this.#publishChallenge(need, proof, cleanups);
+        publishChallenge: async (response) => {
+          hint = await this.#publishChallenge(required, response, cleanups);
         },
       });
-      const sealed: SealedCertificate = { ...maker.describe(chainPem), sealedPem: seal(`${chainPem}${keyPem}`) };
-      await queue.commit((state) => certificateIssued(state, need, sealed));
-      log.info("a certificate was issued", { host: need.name });
+      const sealed: SealedCertificate = { ...factory.describe(chainPem), sealedPem: seal(`${chainPem}${keyPem}`) };
+      await queue.commit((state) => certificateIssued(state, required, sealed));
+      log.info("a certificate was issued", { host: required.name });
     } catch (error) {
       const reason = `${reasonOf(error)}${hint}`;
-      log.warn("cannot obtain a certificate", { host: need.name, reason });
+      log.warn("cannot obtain a certificate", { host: required.name, reason });
       const waitMs = error instanceof IssueRefusedError ? error.retryAfterMs : undefined;
-      await queue.commit((state) => certificateFailed(state, need, reason, clock.nowMs(), waitMs));
+      await queue.commit((state) => certificateFailed(state, required, reason, clock.nowMs(), waitMs));
     } finally {
       for (const cleanup of cleanups)
         await cleanup().catch((error: unknown) =>
@@ -219,18 +219,18 @@ export class CertificateController extends Controller {
    * nodes, to append to an error message.
    */
   async #publishChallenge(
-    need: RequiredCertificate,
-    proof: ChallengeResponse,
+    required: RequiredCertificate,
+    response: ChallengeResponse,
     cleanups: (() => Promise<void>)[],
   ): Promise<string> {
     const { queue, clock } = this.context;
     const { laggingNodes, networkErrors, dnsHook } = this.#input;
-    if (proof.kind === "dns") {
-      cleanups.push(async () => dnsHook?.("cleanup", proof.name, proof.value));
-      await dnsHook?.("present", proof.name, proof.value);
+    if (response.kind === "dns") {
+      cleanups.push(async () => dnsHook?.("cleanup", response.name, response.value));
+      await dnsHook?.("present", response.name, response.value);
       return "";
     }
-    const { revision } = await queue.commit((state) => challengeStarted(state, need, proof));
+    const { revision } = await queue.commit((state) => challengeStarted(state, required, response));
     const deadlineMs = clock.bootMs() + CHALLENGE_PROPAGATION_TIMEOUT_MS;
     while (laggingNodes(revision).length > 0 && clock.bootMs() < deadlineMs) await clock.sleep(POLL_INTERVAL_MS);
     const laggingMessages = laggingNodes(revision).map((node) => `${node} has not applied the challenge response`);

@@ -42,6 +42,7 @@ export type ControllerOptions = {
 /** Milliseconds until the next run, or undefined to wait for a wake-up. */
 export type NextRunMs = number | undefined;
 
+/** `reason` is set if the run failed. `count` is the number of consecutive failures. */
 type RunResult = { readonly atMs: number; readonly reason?: string; readonly count: number };
 
 export abstract class Controller {
@@ -107,6 +108,7 @@ export abstract class Controller {
     const lastReconcile = this.#lastResult;
     const jobFailures = [...this.jobs.failures].sort((a, b) => b.atMs - a.atMs);
     const resultToShow = lastReconcile?.reason === undefined ? (jobFailures[0] ?? lastReconcile) : lastReconcile;
+    // Count only errors that a job threw. `isReported` means that the job returned a request to retry instead.
     const failureCounts = jobFailures.filter(({ isReported }) => !isReported).map(({ count }) => count);
     const isBusy = this.isReconciling || this.jobs.isBusy;
     return {

@@ -21,7 +21,7 @@ export type JobFailure = {
   readonly reason: string;
   /** Consecutive failures of this step. */
   readonly count: number;
-  /** False if the job threw the error instead of reporting it. */
+  /** True if the job returned a `Retry`, so it has saved or logged the failure itself. False if the job threw. */
   readonly isReported: boolean;
 };
 

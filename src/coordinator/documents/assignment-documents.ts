@@ -84,7 +84,7 @@ function pinOf(state: State, volumeName: string): VolumePin | undefined {
 
 /**
  * Returns a config's content as Base64. Returns undefined unless one of these tasks mounts the config, either directly
- * or as the initial content of a volume.
+ * or as the initial content of a volume (`folder.parts`).
  */
 export function configOf(state: State, taskIds: Iterable<string>, config: string): string | undefined {
   const volumes = [...state.volume.values()].filter(({ folder }) => folder?.parts?.includes(config) === true);

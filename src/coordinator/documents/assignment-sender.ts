@@ -1,6 +1,7 @@
 // Sends a node's assignments (the tasks that it must run) over one session, as deltas against the agent's version.
 // Small changes are sent immediately. A large change is split into parts, and the next part is sent only after the
-// agent has stored the previous one.
+// agent has stored the previous one. Assignments consist of sections, such as one task. A delta adds, replaces or drops
+// whole sections.
 
 import type { TaskId } from "../../core/model/ids.ts";
 import type { TaskStatus } from "../../core/model/records.ts";
@@ -34,8 +35,8 @@ export class AssignmentSender {
   /** The version that the agent will have after it has read all frames sent so far. */
   #sentVersion: DocumentVersion | undefined;
   #targetVersion: DocumentVersion | undefined;
-  /** The version that the agent last reported. */
-  #receivedVersion: DocumentVersion | undefined;
+  /** The version that the agent last confirmed. */
+  #confirmedVersion: DocumentVersion | undefined;
   #unconfirmedBytes = 0;
   /** True if more parts follow, or if a change waits for the agent to confirm earlier ones. */
   #isPending = false;
@@ -104,7 +105,7 @@ export class AssignmentSender {
    * the next confirmation if the stream's buffer is full.
    */
   confirm(received: DocumentVersion): void {
-    this.#receivedVersion = received;
+    this.#confirmedVersion = received;
     if (this.#sentVersion === undefined || compareDocumentVersions(received, this.#sentVersion) < 0) return;
     this.#unconfirmedBytes = 0;
     if (this.#isPending) this.sendChanges();
@@ -123,8 +124,8 @@ export class AssignmentSender {
    * them. Such an agent would ignore the next part and not confirm it.
    */
   #isAgentAhead(): boolean {
-    if (this.#receivedVersion === undefined || this.#sentVersion === undefined) return false;
-    return compareDocumentVersions(this.#receivedVersion, this.#sentVersion) > 0;
+    if (this.#confirmedVersion === undefined || this.#sentVersion === undefined) return false;
+    return compareDocumentVersions(this.#confirmedVersion, this.#sentVersion) > 0;
   }
 
   /**

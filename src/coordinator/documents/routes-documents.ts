@@ -42,7 +42,7 @@ export class RoutesDocuments {
   readonly #log: Log | undefined;
   /** The reasons why ingress routes are not sent, keyed by service ID. */
   readonly #problems = new Map<string, string>();
-  #isClusterDirty = true;
+  #isMeshDirty = true;
   #areNetworksDirty = true;
   #sections: Record<string, Section> = {};
   #version = 0;
@@ -64,11 +64,11 @@ export class RoutesDocuments {
       const id = change.op === "put" ? change.record.id : change.id;
       switch (change.kind) {
         case "cluster":
-          this.#isClusterDirty = true;
+          this.#isMeshDirty = true;
           break;
         case "node":
         case "nodeStatus":
-          this.#isClusterDirty = true;
+          this.#isMeshDirty = true;
           this.#trackNodeLoss(asId(id), state);
           break;
         case "network":
@@ -100,7 +100,7 @@ export class RoutesDocuments {
   /** Returns all sections for the latest state. `version` increases with each change. */
   sections(state: State): { readonly version: number; readonly sections: Routes["sections"] } {
     const updates: [string, RoutesSection | undefined][] = [];
-    if (this.#isClusterDirty) updates.push([MESH_SECTION_KEY, buildMeshSection(state)]);
+    if (this.#isMeshDirty) updates.push([MESH_SECTION_KEY, buildMeshSection(state)]);
     if (this.#areNetworksDirty) updates.push(...this.#networkSections(state));
     for (const id of this.#dirtyServices) {
       const tasks = [...(this.#tasksByService.get(id) ?? [])].flatMap((taskId) => state.task.get(taskId) ?? []);
@@ -108,7 +108,7 @@ export class RoutesDocuments {
       updates.push([ingressSectionKey(id), this.#dropIfOversized(id, buildIngressSection(state, asId(id)))]);
     }
     if (this.#dirtyCertificates.size > 0) updates.push(...this.#certificateSections(state));
-    this.#isClusterDirty = false;
+    this.#isMeshDirty = false;
     this.#areNetworksDirty = false;
     this.#dirtyServices.clear();
     this.#dirtyCertificates.clear();

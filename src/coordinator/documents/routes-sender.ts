@@ -15,7 +15,9 @@ import { type AppliedFrame, ROUTES_PART_BYTES, type RoutesFrame, type Welcome } 
 const MAX_UNAPPLIED_UPDATES = 100;
 
 export type RoutesSnapshot = {
+  /** The revision of the cluster state. It is sent to agents as the `generation` of the routes. */
   readonly revision: number;
+  /** A counter that increases only when the sections change. */
   readonly version: number;
   readonly sections: Routes["sections"];
 };

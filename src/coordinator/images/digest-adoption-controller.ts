@@ -21,8 +21,8 @@ type ImageCalls = Pick<AgentCalls, "inspectImage" | "resolveImage">;
 export class DigestAdoptionController extends Controller {
   readonly #calls: ImageCalls;
   /**
-   * The last attempt for each service. `subject` lists the containers and agent versions at that time, so that a change
-   * causes a retry.
+   * The last attempt for each service. `subject` is a string of the container IDs and agent versions at that time. If
+   * it changes, the controller tries again without waiting for the retry interval.
    */
   readonly #attempts = new Map<string, { readonly subject: string; readonly atMs: number }>();
 

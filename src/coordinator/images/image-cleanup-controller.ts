@@ -18,6 +18,7 @@ export class ImageCleanupController extends Controller {
 
   protected override async reconcile(): Promise<NextRunMs> {
     const { queue, clock } = this.context;
+    // `collectImages` is the garbage collection: it removes images that have been unused for long enough.
     if (collectImages(queue.state, clock.nowMs()).changes.length > 0)
       await queue.commit((state) => collectImages(state, clock.nowMs()));
     const neededDigests = (): ReadonlySet<string> =>

@@ -24,6 +24,7 @@ const OFFER_INTERVAL_MS = 2_000;
 
 export type ImageDeliveryInput = {
   readonly blobs: BlobStore;
+  /** The client that offers and sends images to the nodes. */
   readonly hosts: ImageClient;
 };
 

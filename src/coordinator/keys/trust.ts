@@ -26,6 +26,7 @@ export type TrustInput = {
   readonly signerFor: (keyIds: readonly string[] | undefined) => Signer;
   /** Returns a verifier for one public key (JWK text). */
   readonly verifierOf: (publicJwk: string) => Verifier;
+  /** Returns the public keys (JWK text) of the cluster's signing keys. */
   readonly issuerKeys: () => readonly string[];
 };
 
@@ -37,7 +38,7 @@ export type Trust = SessionTrust & {
   readonly storedStateToken: (
     node: Node,
     challenge: string,
-    knownKeys: readonly string[] | undefined,
+    trustedKeyIds: readonly string[] | undefined,
   ) => Promise<string>;
   /** Creates a short-lived token for one agent and one scope. */
   readonly agentToken: (node: Node, scope: string) => Promise<string>;
@@ -80,8 +81,8 @@ export function createTrust(input: TrustInput): Trust {
     });
   };
   return {
-    openToken: (node, challenge, knownKeys) => sign(node, "agent:work", challenge, knownKeys),
-    storedStateToken: (node, challenge, knownKeys) => sign(node, "agent:held", challenge, knownKeys),
+    openToken: (node, challenge, trustedKeyIds) => sign(node, "agent:work", challenge, trustedKeyIds),
+    storedStateToken: (node, challenge, trustedKeyIds) => sign(node, "agent:held", challenge, trustedKeyIds),
     agentToken: (node, scope) => sign(node, scope),
     issuerKeys: input.issuerKeys,
     checkWelcome: async (node, token, challenge) => {

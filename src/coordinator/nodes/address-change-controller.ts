@@ -18,16 +18,17 @@ import type { AccessLinks } from "./node-access.ts";
 const CHECK_INTERVAL_MS = 5_000;
 const QUERY_TIMEOUT_MS = 5_000;
 
-type Hosts = { readonly shell: (node: Node) => HostCommands; readonly links: Pick<AccessLinks, "readHostKeys"> };
+type NodeAccess = { readonly shell: (node: Node) => HostCommands; readonly links: Pick<AccessLinks, "readHostKeys"> };
 
 export class AddressChangeController extends Controller {
-  readonly #hosts: Hosts;
+  readonly #nodeAccess: NodeAccess;
+  /** The new IP address of each lost node for which one was found. */
   #newHosts: ReadonlyMap<NodeId, string> = new Map();
   #runs = 0;
 
-  constructor(context: ControllerContext, hosts: Hosts) {
+  constructor(context: ControllerContext, nodeAccess: NodeAccess) {
     super(context, { name: "address changes", firstRunAfterMs: CHECK_INTERVAL_MS });
-    this.#hosts = hosts;
+    this.#nodeAccess = nodeAccess;
   }
 
   /** Returns the node's new address and the command that sets it, or undefined if none is known. */
@@ -48,8 +49,8 @@ export class AddressChangeController extends Controller {
     const newHosts = new Map<NodeId, string>();
     for (const node of lostNodes) {
       const seenHost = endpoints.get(state.nodeStatus.get(node.id)?.meshKey ?? "");
-      const isKnown = [undefined, node.address.host, node.meshEndpoint?.host].includes(seenHost);
-      const host = isKnown ? this.#newHosts.get(node.id) : seenHost;
+      const isMissingOrUnchanged = [undefined, node.address.host, node.meshEndpoint?.host].includes(seenHost);
+      const host = isMissingOrUnchanged ? this.#newHosts.get(node.id) : seenHost;
       if (host !== undefined && (await this.#answersAt(node, host))) newHosts.set(node.id, host);
     }
     this.#newHosts = newHosts;
@@ -61,7 +62,7 @@ export class AddressChangeController extends Controller {
    * example in a cluster without WireGuard.
    */
   async #readEndpoints(peer: Node): Promise<ReadonlyMap<string, string>> {
-    const result = await this.#hosts
+    const result = await this.#nodeAccess
       .shell(peer)
       .exec(["wg", "show", "davit-wg", "endpoints"], { root: true, timeoutMs: QUERY_TIMEOUT_MS })
       .catch(() => undefined);
@@ -70,7 +71,7 @@ export class AddressChangeController extends Controller {
   }
 
   #answersAt(node: Node, host: string): Promise<boolean> {
-    return this.#hosts.links.readHostKeys({ ...node, address: { ...node.address, host } }).then(
+    return this.#nodeAccess.links.readHostKeys({ ...node, address: { ...node.address, host } }).then(
       () => true,
       () => false,
     );

@@ -101,6 +101,7 @@ function createFileMapper(clock: Clock): (path: string) => Uint8Array {
   return mapFile;
 }
 
+/** Compresses the binary `source` into the file `path`. Throws if the binary no longer has this hash. */
 async function pack(source: string, sha256: string, path: string): Promise<void> {
   const [dataDir, tempPath] = [dirname(path), `${path}.new`];
   const hash = createHash("sha256");

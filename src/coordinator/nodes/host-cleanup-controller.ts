@@ -28,7 +28,10 @@ const RETRY_DELAY_FRACTION = 0.1;
 const FINAL_LOGIN_FAILURE_AFTER_MS = 600_000;
 
 export type HostCleanupControllerInput = {
-  /** Resolves with undefined if `mayProceed` returned false. Rejects on errors that a retry may fix. */
+  /**
+   * Uninstalls davit from the host. It calls `mayProceed` before it starts to uninstall, and resolves with undefined if
+   * that returns false. Rejects on errors that a retry may fix.
+   */
   readonly clean: (removedNode: RemovedNode, mayProceed: () => boolean) => Promise<CleanupResult | undefined>;
 };
 
@@ -41,7 +44,7 @@ export class HostCleanupController extends Controller {
   readonly #dueAtMs = new Map<NodeId, number>();
   readonly #attempts = new Map<NodeId, Promise<unknown>>();
   /** Nodes on whose host davit is being uninstalled right now. An uninstall must not be interrupted. */
-  readonly #removing = new Set<NodeId>();
+  readonly #uninstalling = new Set<NodeId>();
   #activeJoins = 0;
 
   constructor(context: ControllerContext, input: HostCleanupControllerInput) {
@@ -84,7 +87,7 @@ export class HostCleanupController extends Controller {
    */
   async pause(): Promise<() => void> {
     this.#activeJoins += 1;
-    await Promise.all([...this.#removing].flatMap((id) => this.#attempts.get(id) ?? []));
+    await Promise.all([...this.#uninstalling].flatMap((id) => this.#attempts.get(id) ?? []));
     return () => void (this.#activeJoins -= 1);
   }
 
@@ -92,7 +95,7 @@ export class HostCleanupController extends Controller {
     const attempt = this.#attemptCleanup(id).finally(() => {
       this.#dueAtMs.delete(id);
       this.#attempts.delete(id);
-      this.#removing.delete(id);
+      this.#uninstalling.delete(id);
     });
     // `pause` waits for the attempt to settle, whether it succeeds or fails.
     this.#attempts.set(id, Promise.allSettled([attempt]));
@@ -106,7 +109,7 @@ export class HostCleanupController extends Controller {
     if (removedNode === undefined || !isPending(removedNode) || this.isStopped || this.#activeJoins > 0) return;
     let result: CleanupResult | undefined;
     try {
-      result = await clean(removedNode, () => this.#tryBeginRemoval(id));
+      result = await clean(removedNode, () => this.#tryBeginUninstall(id));
     } catch (error) {
       this.#loginFailingSinceMs.delete(id);
       this.#lastErrors.set(id, reasonOf(error));
@@ -125,10 +128,10 @@ export class HostCleanupController extends Controller {
     else await this.#saveResult(id, false, result.message);
   }
 
-  #tryBeginRemoval(id: NodeId): boolean {
+  #tryBeginUninstall(id: NodeId): boolean {
     const removedNode = this.context.queue.state.removedNode.get(id);
     const isAllowed = this.#activeJoins === 0 && !this.isStopped && removedNode !== undefined && isPending(removedNode);
-    if (isAllowed) this.#removing.add(id);
+    if (isAllowed) this.#uninstalling.add(id);
     return isAllowed;
   }
 

@@ -105,6 +105,7 @@ export class NodeJoiner {
     try {
       return await this.#bootstrap(request, attempt, onProgress, signal, actor);
     } catch (error) {
+      // If the host is already a node and the user has accepted a new host key for it, only replace the key.
       const node = memberAtAddress(this.#input.queue.state, request, error);
       if (node === undefined || attempt.hostKey === undefined || attempt.hostKey === node.hostKey) throw error;
       return await this.#replaceHostKey(node, attempt.hostKey, onProgress, actor);
@@ -176,6 +177,9 @@ export class NodeJoiner {
     return id;
   }
 
+  /**
+   * Records which nodes are connected now. `isAlive` waits, and then checks that the node still has the same session.
+   */
   #snapshotConnections(): NonNullable<JoinInput["connected"]> {
     const { queue, clock, connections } = this.#input;
     const sessionOf = (id: NodeId): number | undefined =>

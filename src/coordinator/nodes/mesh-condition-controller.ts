@@ -30,12 +30,12 @@ export class MeshConditionController extends Controller {
         observeCondition(this.#conditions.get(id), faults.get(id), FAULT_DELAY_MS, clock.bootMs()),
       ]),
     );
-    if (this.#changes(queue.state).changes.length > 0)
-      await queue.commit((state) => ({ ...this.#changes(state), result: undefined }));
+    if (this.#planCommit(queue.state).changes.length > 0)
+      await queue.commit((state) => ({ ...this.#planCommit(state), result: undefined }));
     return CHECK_INTERVAL_MS;
   }
 
-  #changes(state: State): CommitRequest {
+  #planCommit(state: State): CommitRequest {
     const updates = [...state.nodeStatus.values()].flatMap((stored) => {
       const record = withMeshCondition(stored, this.#conditions.get(stored.id), this.context.clock.nowMs());
       return record === stored ? [] : [{ stored, record }];

@@ -10,7 +10,7 @@ import { formatTarget } from "../../ssh/target.ts";
 
 export type AccessLinks = Pick<NodeLinks, "readHostKeys" | "runOnJumpHost">;
 
-/** Returns the node's host keys as they are now. Rejects unless one of them has the fingerprint. */
+/** Returns the current host keys of the node and its jump hosts. Rejects unless one of them has the fingerprint. */
 export async function verifyHostKey(
   links: AccessLinks,
   node: Node,
@@ -55,7 +55,10 @@ export async function releaseJumpHosts(
   return messages;
 }
 
-/** Returns the reason if the key could not be removed. */
+/**
+ * Removes the cluster's key from the last of these jump hosts. Logging in is enough, because the key's forced command
+ * there removes it. Returns the reason if the key could not be removed.
+ */
 async function removeKey(links: AccessLinks, jump: Node["jump"]): Promise<string | undefined> {
   try {
     const { exitCode } = await links.runOnJumpHost(jump);

@@ -75,14 +75,14 @@ export function createRestorer(input: RestorerInput): Restorer {
 
 async function prepare(input: RestorerInput, request: RestoreRequest): Promise<PreparedRestore> {
   const { dataDir, backup, force } = request;
-  const isNew = !hasFiles(dataDir);
-  if (isNew && backup === undefined) throw noDataError(dataDir);
+  const wasDataDirEmpty = !hasFiles(dataDir);
+  if (wasDataDirEmpty && backup === undefined) throw noDataError(dataDir);
   const existingState = backup === undefined ? undefined : await loadExistingState(input, dataDir, force);
   const directory = backup === undefined ? dataDir : unpack(dataDir, backup);
   const cleanUp = (): void => {
     if (backup === undefined) return;
     rmSync(directory, { recursive: true, force: true });
-    if (isNew) removeIfEmpty(dataDir);
+    if (wasDataDirEmpty) removeIfEmpty(dataDir);
   };
   try {
     const opened = await input.files.open(directory);

@@ -30,6 +30,7 @@ export class OneOffController extends Controller {
     return Number.isFinite(nextMs) ? Math.max(0, nextMs) : undefined;
   }
 
+  /** Returns the IDs of the temporary services of `davit run`. Only they have the field `oneOffOf`. */
   #oneOffIds(): readonly string[] {
     return [...this.context.queue.state.service.values()].flatMap(({ id, oneOffOf }) =>
       oneOffOf === undefined ? [] : id,

@@ -29,6 +29,7 @@ export class ScaleToZeroController extends Controller {
     const { queue, clock, log } = this.context;
     const nowMs = clock.bootMs();
     for (const id of [...waiting, ...active]) if (queue.state.service.has(id)) this.#lastActivityMs.set(id, nowMs);
+    // `idleReplicas` is set only while a service is scaled down because it is idle.
     const toWake = waiting.filter((id) => queue.state.service.get(id)?.idleReplicas !== undefined);
     const nodeName = queue.state.node.get(nodeId)?.name ?? nodeId;
     if (toWake.length > 0)
@@ -50,8 +51,8 @@ export class ScaleToZeroController extends Controller {
       this.#lastActivityMs.set(id, atMs);
       return atMs;
     };
-    const { idleServiceIds: idle, nextCheckMs: nextMs } = planScale(worldOf(queue.state), lastActivityMs, nowMs);
-    if (idle.length > 0) await queue.commit((state) => scaleDownIdle(state, idle));
-    return this.#lastActivityMs.size === 0 ? undefined : Math.max(CHECK_INTERVAL_MS, (nextMs ?? 0) - nowMs);
+    const { idleServiceIds, nextCheckMs } = planScale(worldOf(queue.state), lastActivityMs, nowMs);
+    if (idleServiceIds.length > 0) await queue.commit((state) => scaleDownIdle(state, idleServiceIds));
+    return this.#lastActivityMs.size === 0 ? undefined : Math.max(CHECK_INTERVAL_MS, (nextCheckMs ?? 0) - nowMs);
   }
 }

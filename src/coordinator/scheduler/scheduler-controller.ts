@@ -124,13 +124,13 @@ export class SchedulerController extends Controller {
     const planOf = (plannedState: State): Plan => {
       const world = worldOf(plannedState);
       const isUpToDate = this.#upToDate.skipPredicate(world, nowMs);
-      const isFirst = recheckedIds === undefined;
+      const isFirstPass = recheckedIds === undefined;
       recheckedIds ??= this.#upToDate.recheckOldest(nowMs, startedMs);
       const result = plan(world, nowMs, newId, nextRunTime, { limit: MAX_STEPS, isUpToDate });
       this.#upToDate.add(result.upToDate, startedMs);
       // Look for missed changes only if this plan used the committed state. Otherwise the state includes other changes
       // from the same commit batch, which the cache has not seen yet.
-      if (isFirst && plannedState === this.context.queue.state)
+      if (isFirstPass && plannedState === this.context.queue.state)
         this.#logMissedChanges(recheckedIds, result, plannedState);
       return result;
     };

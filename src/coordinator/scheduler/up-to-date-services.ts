@@ -47,7 +47,7 @@ export class UpToDateServices {
 
   /**
    * Evicts the oldest entries, so that those services are planned now. Returns the IDs of the evicted services that are
-   * expected to have an empty plan.
+   * expected to have an empty plan. `nowMs` is the wall clock, and `bootMs` is the time since boot.
    */
   recheckOldest(nowMs: number, bootMs: number): readonly string[] {
     const rechecked: UpToDateService[] = [];
@@ -155,10 +155,12 @@ export class UpToDateServices {
   }
 }
 
+/** Whether the wake-up time that a service's last plan requested has come. */
 function isDue(wakeAtMs: number | undefined, nowMs: number): boolean {
   return wakeAtMs !== undefined && wakeAtMs <= nowMs;
 }
 
+/** Whether a cache entry is old enough for the periodic recheck. */
 function isOverdue({ sinceMs }: { readonly sinceMs: number }, bootMs: number): boolean {
   return bootMs - sinceMs >= RECHECK_AFTER_MS;
 }

@@ -122,6 +122,7 @@ export class NodeSession {
     return session;
   }
 
+  /** The coordinator's own challenge, which the agent must sign in its `welcome` frame. */
   #nonce = "";
 
   async #answerChallenge(challenge: Challenge): Promise<void> {

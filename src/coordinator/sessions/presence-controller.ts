@@ -217,7 +217,7 @@ export class PresenceController extends Controller {
 
 /**
  * Returns the NodeStatus changes and events for nodes that were lost or have returned. `lastSeenAtMs` is set while a
- * node is lost. Pure.
+ * node is lost. `lostAtMs` lists the times of its recent losses, without normal shutdowns. Pure.
  */
 export function presenceChanges(
   state: State,

@@ -24,7 +24,7 @@ export const URGENT_BATCH_MS = 10;
 /** Delay between retries while the disk is full. */
 const DISK_FULL_RETRY_MS = 1_000;
 /** Maximum length of a text in a report. A longer text indicates a faulty agent. */
-const MAX_TEXT_BYTES = 4_096;
+const MAX_TEXT_CHARS = 4_096;
 
 /** An agent's report about its node, such as the platform, resources and current problems. */
 type Facts = Welcome["node"];
@@ -45,7 +45,7 @@ export class ReportBatcher {
    * A function that returns the state changes for the most recent batch of reports, even if committing that batch
    * failed.
    */
-  #lastReports: ((state: State) => CommitRequest) | undefined;
+  #lastBatchChanges: ((state: State) => CommitRequest) | undefined;
 
   constructor(queue: CommitQueue, clock: Clock, log: Log) {
     this.#queue = queue;
@@ -85,9 +85,9 @@ export class ReportBatcher {
    * for decisions.
    */
   withUnsavedReports(state: State): State {
-    if (!this.#isDiskFull || this.#lastReports === undefined) return state;
+    if (!this.#isDiskFull || this.#lastBatchChanges === undefined) return state;
     const copy = copyState(state);
-    applyChanges(copy, this.#lastReports(state).changes);
+    applyChanges(copy, this.#lastBatchChanges(state).changes);
     return copy;
   }
 
@@ -110,11 +110,11 @@ export class ReportBatcher {
     this.#tasks.clear();
     this.#removedTasks.clear();
     this.#facts.clear();
-    const reports = (state: State): CommitRequest =>
+    const batchChanges = (state: State): CommitRequest =>
       applyReports(state, taskStatuses, removedTasks, facts, this.#clock.nowMs());
-    this.#lastReports = reports;
+    this.#lastBatchChanges = batchChanges;
     return this.#queue
-      .commit((state) => ({ ...reports(state), result: undefined }))
+      .commit((state) => ({ ...batchChanges(state), result: undefined }))
       .then(() => void (this.#isDiskFull = false))
       .catch((error: unknown) => {
         const wasFull = this.#isDiskFull;
@@ -232,7 +232,7 @@ export function nodeEvent(state: State, id: NodeId, type: string, text: string):
 
 function truncateTexts(status: TaskStatus): TaskStatus {
   const truncate = (text: string): string =>
-    text.length > MAX_TEXT_BYTES ? `${text.slice(0, MAX_TEXT_BYTES)}…` : text;
+    text.length > MAX_TEXT_CHARS ? `${text.slice(0, MAX_TEXT_CHARS)}…` : text;
   return {
     ...status,
     reason: truncate(status.reason),

@@ -1,7 +1,7 @@
 // Throttles the sending of routes (the network configuration) to nodes. Normally routes are sent immediately. With many
-// nodes and large changes, they are sent in short time slices, so that heartbeats and API requests are not delayed. A
-// pause follows the last slice. Its length equals the time spent sending. Commits made meanwhile are merged into one
-// update.
+// nodes and large changes, they are sent in short time slices, so that heartbeats and API requests are not delayed.
+// After the last slice, the throttle pauses for as long as the sending took. All changes that are committed during the
+// pause are sent as one update.
 
 import type { Clock } from "../../ports/clock.ts";
 import type { NodeSession } from "./node-session.ts";

@@ -1,6 +1,6 @@
 // Stores the usage history in its own file next to the database, so that it causes no commits and is not part of any
-// backup. The file holds one line of JSON followed by the values of each series. It is gzipped, so the checksum detects
-// corruption, and it is replaced atomically by renaming.
+// backup. The file holds one line of JSON followed by the values of each series. The file is gzipped, so gzip's
+// checksum detects corruption. It is replaced atomically by renaming.
 
 import { readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";

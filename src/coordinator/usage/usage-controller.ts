@@ -25,7 +25,7 @@ export class UsageController extends Controller implements UsageBackend {
   readonly current: UsageBackend["current"];
   readonly readings: UsageBackend["readings"];
   readonly #file: HistoryFile;
-  readonly #sampleMinute: UsageBackend["current"];
+  readonly #sampleForHistory: UsageBackend["current"];
   #history = emptyHistory();
   #isSaved = true;
   /** Serialises reads and writes of the file. Never rejects. */
@@ -40,7 +40,7 @@ export class UsageController extends Controller implements UsageBackend {
     this.readings = cached(clock, () =>
       Promise.all([...queue.state.node.values()].map(async (node) => ({ node, reading: await readNode(input, node) }))),
     );
-    this.#sampleMinute = createSampler(input, 2 * MINUTE_MS);
+    this.#sampleForHistory = createSampler(input, 2 * MINUTE_MS);
     this.#fileQueue = file.read().then(
       (history) => void (this.#history = history),
       (error: unknown) =>
@@ -69,7 +69,7 @@ export class UsageController extends Controller implements UsageBackend {
   /** Measures the minute that has just ended. */
   async recordMinute(): Promise<void> {
     const minute = this.#lastMinute();
-    const [usage] = await Promise.all([this.#sampleMinute(), this.#fileQueue]);
+    const [usage] = await Promise.all([this.#sampleForHistory(), this.#fileQueue]);
     if (this.isStopped) return;
     const { node, service } = this.context.queue.state;
     recordUsage(this.#history, minute, usage, (id) => node.has(id) || service.has(id));

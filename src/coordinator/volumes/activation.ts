@@ -110,12 +110,12 @@ function requestFor(
   const { nodeIds = [], createdOnNodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
   const replica = volumeReplicaOf(state, volume.id);
   const isReplica = replica?.nodeId === to.id && replica.snapshotAtMs !== undefined;
-  const isKnown = [...nodeIds, ...createdOnNodeIds, ...staleNodeIds].includes(to.id);
+  const isRecordedInPin = [...nodeIds, ...createdOnNodeIds, ...staleNodeIds].includes(to.id);
   return {
     volume: volume.name,
     labels: volume.labels,
     operationId,
     keepAs: replacedDataName(volume, operationId),
-    existingData: isReplica ? "replica" : isKnown ? "known" : "unknown",
+    existingData: isReplica ? "replica" : isRecordedInPin ? "known" : "unknown",
   };
 }

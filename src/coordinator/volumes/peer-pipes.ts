@@ -32,8 +32,8 @@ type Client<Result> = PipeEnd<PeerRoute, Result>;
 type Server = PipeEnd<PeerListener, unknown>;
 
 /**
- * Resolves with the client's result when both operations have succeeded. A failure of one ends the other. Both are
- * started a second time if the direct connection cannot be opened.
+ * Resolves with the client's result when both operations have succeeded. A failure of one ends the other. If the direct
+ * connection cannot be opened, both operations are started again, and the coordinator relays their data.
  */
 export type PeerPipe = <Result>(client: Client<Result>, server: Server, signal?: AbortSignal) => Promise<Result>;
 

@@ -8,8 +8,8 @@ import { installPackages } from "../../ssh/bootstrap/engine.ts";
 
 /** The minor version of restic (0.14) that introduced repository format 2, which adds compression. */
 const FIRST_VERSION_WITH_FORMAT_2 = 14;
-/** Distributions with dnf have always shipped at least this version. */
-const OLDEST_DNF_VERSION = "0.16";
+/** Distributions with dnf have always shipped at least this version of restic. */
+const OLDEST_RESTIC_FROM_DNF = "0.16";
 
 /** Runs a program as root and returns its output. Returns undefined if the program is missing or fails. */
 async function outputOf(host: HostCommands, argv: readonly string[]): Promise<string | undefined> {
@@ -36,7 +36,7 @@ async function resticVersionOf(host: HostCommands): Promise<string> {
   if (installed !== undefined) return installed;
   const policy = await outputOf(host, ["apt-cache", "policy", "restic"]);
   if (policy !== undefined) return /Candidate: (.*)/.exec(policy)?.[1] ?? "";
-  return (await outputOf(host, ["dnf", "--version"])) === undefined ? "" : OLDEST_DNF_VERSION;
+  return (await outputOf(host, ["dnf", "--version"])) === undefined ? "" : OLDEST_RESTIC_FROM_DNF;
 }
 
 /**

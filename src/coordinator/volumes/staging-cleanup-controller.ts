@@ -25,9 +25,9 @@ export type StagingCleanupControllerInput = {
 export class StagingCleanupController extends Controller {
   readonly #input: StagingCleanupControllerInput;
   /** For each connected node: its boot ID and the names of the staging volumes in use, at its last check. */
-  readonly #checked = new Map<NodeId, string>();
+  readonly #checkKeys = new Map<NodeId, string>();
   /** The staging volumes that operations have used on each node, until they are deleted or recorded as leftovers. */
-  readonly #used = new Map<NodeId, readonly string[]>();
+  readonly #trackedNames = new Map<NodeId, readonly string[]>();
 
   constructor(context: ControllerContext, input: StagingCleanupControllerInput) {
     // Also run whenever an operation changes. The periodic checks alone would miss an operation that starts and fails
@@ -42,37 +42,37 @@ export class StagingCleanupController extends Controller {
   protected override reconcile(): NextRunMs {
     const { queue, worldOf } = this.context;
     const { state, presence } = worldOf(queue.state);
-    for (const id of this.#checked.keys()) if (presence.get(id) !== "ready") this.#checked.delete(id);
+    for (const id of this.#checkKeys.keys()) if (presence.get(id) !== "ready") this.#checkKeys.delete(id);
     for (const node of state.node.values()) {
       if (!this.#input.supportsVolumeOperations(node)) continue;
       const endedNames = this.#endedNames(state, node.id);
       const key = [state.nodeStatus.get(node.id)?.bootId, ...ownedStagingNames(state, node.id)].join();
       if (presence.get(node.id) !== "ready") {
-        if (endedNames.length > 0) this.jobs.run(`record ${node.id}`, () => this.#record(node.id, endedNames));
-      } else if (this.#checked.get(node.id) !== key || endedNames.length + leftoversOn(state, node.id).length > 0)
+        if (endedNames.length > 0) this.jobs.run(`record ${node.id}`, () => this.#addLeftovers(node.id, endedNames));
+      } else if (this.#checkKeys.get(node.id) !== key || endedNames.length + leftoversOn(state, node.id).length > 0)
         this.jobs.run(node.id, () => this.#cleanUp(node, key, endedNames));
     }
     return CHECK_INTERVAL_MS;
   }
 
   /**
-   * Adds the staging volumes that are in use now to `#used`. Returns the names in `#used` whose operation has ended.
-   * `filledStagingNames` is like `ownedStagingNames`, but omits replicas whose last sync was complete, because they
-   * have no staging volume.
+   * Adds the staging volumes that are in use now to `#trackedNames`. Returns the tracked names whose operation has
+   * ended. `filledStagingNames` is like `ownedStagingNames`, but omits replicas whose last sync was complete, because
+   * they have no staging volume.
    */
   #endedNames(state: State, nodeId: NodeId): readonly string[] {
     const ownedNames = ownedStagingNames(state, nodeId);
-    const endedNames = this.#used.get(nodeId)?.filter((name) => !ownedNames.includes(name)) ?? [];
-    this.#used.set(nodeId, [...endedNames, ...filledStagingNames(state, nodeId)]);
+    const endedNames = this.#trackedNames.get(nodeId)?.filter((name) => !ownedNames.includes(name)) ?? [];
+    this.#trackedNames.set(nodeId, [...endedNames, ...filledStagingNames(state, nodeId)]);
     return endedNames;
   }
 
   #forget(nodeId: NodeId, names: readonly string[]): void {
-    this.#used.set(nodeId, this.#used.get(nodeId)?.filter((name) => !names.includes(name)) ?? []);
+    this.#trackedNames.set(nodeId, this.#trackedNames.get(nodeId)?.filter((name) => !names.includes(name)) ?? []);
   }
 
   /** Adds these names to the node's leftovers. */
-  async #record(nodeId: NodeId, names: readonly string[], failure?: string): Promise<undefined> {
+  async #addLeftovers(nodeId: NodeId, names: readonly string[], failure?: string): Promise<undefined> {
     const { queue, clock } = this.context;
     await queue.commit((state) => {
       const recorded = leftoversOn(state, nodeId);
@@ -106,10 +106,10 @@ export class StagingCleanupController extends Controller {
       if (leftoversOn(queue.state, node.id).length > 0)
         await queue.commit((state) => recordLeftovers(state, node.id, []));
       this.#forget(node.id, endedNames);
-      this.#checked.set(node.id, key);
+      this.#checkKeys.set(node.id, key);
       return undefined;
     } catch (error) {
-      await this.#record(node.id, remainingNames, reasonOf(error));
+      await this.#addLeftovers(node.id, remainingNames, reasonOf(error));
       return { reason: `cannot delete the partial data of unfinished copies on ${node.name}: ${reasonOf(error)}` };
     }
   }

@@ -1,6 +1,6 @@
 // Creates, verifies and restores volume backups. Each such operation (a "run") is stored in the cluster state and can
 // safely be interrupted and repeated, so it continues after a coordinator restart. A `readiness` holds either the
-// reason why a run cannot proceed, or the volume, node and repository to use. A `route` is the same without the volume.
+// reason why a run cannot proceed, or the volume, node and repository to use.
 
 import { backupHooksOf } from "../../core/commands/volumes/backup-hooks.ts";
 import {
@@ -112,9 +112,9 @@ export class VolumeBackupController extends Controller {
   /** Like `snapshots`, but takes the location of the backups, so the volume does not need to exist. */
   async sourceSnapshots(source: BackupSource, nodeId: NodeId): Promise<readonly Snapshot[]> {
     const { queue, worldOf } = this.context;
-    const route = checkRepositoryReachable(worldOf(queue.state), nodeId, source.repository);
-    if (route.kind !== "proceed") throw new DavitError("unavailable", `cannot list the backups: ${route.reason}`);
-    return await this.#input.restic.snapshots(this.#sourceTarget(source, route, NO_VOLUME_ID), { withSizes: true });
+    const location = checkRepositoryReachable(worldOf(queue.state), nodeId, source.repository);
+    if (location.kind !== "proceed") throw new DavitError("unavailable", `cannot list the backups: ${location.reason}`);
+    return await this.#input.restic.snapshots(this.#sourceTarget(source, location, NO_VOLUME_ID), { withSizes: true });
   }
 
   /**
@@ -127,7 +127,7 @@ export class VolumeBackupController extends Controller {
       const { id, run } = record;
       if (run === undefined) continue;
       const readiness = backupReadiness(worldOf(queue.state), record, run);
-      if (readiness.kind !== "wait") this.jobs.run(id, () => this.#runReady(id, run, readiness));
+      if (readiness.kind !== "wait") this.jobs.run(id, () => this.#attemptRun(id, run, readiness));
       else if (run.message !== readiness.reason)
         this.jobs.run(
           `${id} waits`,
@@ -179,7 +179,7 @@ export class VolumeBackupController extends Controller {
     await queue.commit(recordRepositoryCheck(before, { key, atMs: clock.nowMs(), ...(failure && { failure }) }));
   }
 
-  async #runReady(id: VolumeId, run: BackupRun, readiness: BackupReadiness): Promise<Retry | undefined> {
+  async #attemptRun(id: VolumeId, run: BackupRun, readiness: BackupReadiness): Promise<Retry | undefined> {
     const { queue, log, clock } = this.context;
     try {
       if (readiness.kind !== "proceed") throw new DavitError("conflict", readiness.reason);
@@ -222,10 +222,10 @@ export class VolumeBackupController extends Controller {
       await queue.commit((state) => ensureDefaultPassword(state, value, commandContext()));
     }
     const { usedSettings: used, lastBackup } = backupOf(queue.state, volume.id);
-    const firstTarget = this.#targetOf(readiness);
-    const { repositoryText } = firstTarget;
-    if (used?.repository !== repositoryText) await restic.create(firstTarget, [...queue.state.node.values()]);
-    const existingBytes = await this.#claimRepository(volume, firstTarget);
+    const targetBeforeClaim = this.#targetOf(readiness);
+    const { repositoryText } = targetBeforeClaim;
+    if (used?.repository !== repositoryText) await restic.create(targetBeforeClaim, [...queue.state.node.values()]);
+    const existingBytes = await this.#claimRepository(volume, targetBeforeClaim);
     const outcome = await restic.backUp(this.#targetOf(readiness), {
       hooks: backupHooksOf(queue.state, volume),
       keep: { ...volume.backup?.keep },
@@ -285,19 +285,19 @@ export class VolumeBackupController extends Controller {
     throw new DavitError("unavailable", reasons.join("; "));
   }
 
-  #targetOf({ volume, ...route }: ReadyBackup, state = this.context.queue.state): Target {
+  #targetOf({ volume, ...location }: ReadyBackup, state = this.context.queue.state): Target {
     const record = backupOf(state, volume.id);
     const access = repositoryAccess(repositoryOf(volume, record) ?? "", volume);
-    return this.#sourceTarget({ ...access, volume: volume.name }, route, volume.id, state);
+    return this.#sourceTarget({ ...access, volume: volume.name }, location, volume.id, state);
   }
 
   #sourceTarget(
     source: BackupSource,
-    route: Omit<ReadyBackup, "volume">,
+    location: Omit<ReadyBackup, "volume">,
     volumeId: string,
     state = this.context.queue.state,
   ): Target {
-    const { node, repository, repositoryNode } = route;
+    const { node, repository, repositoryNode } = location;
     return {
       node,
       volumeId,
@@ -306,7 +306,7 @@ export class VolumeBackupController extends Controller {
       repositoryText: source.repository,
       repositoryNode,
       failedBackups: failedBackupsOf(state, source.volume),
-      hasOldAgent: outdatedNodeOf(state, route) !== undefined,
+      hasOldAgent: outdatedNodeOf(state, location) !== undefined,
       secrets: backupSecrets(state, { name: source.volume, backup: source }, this.#input.unseal),
     };
   }

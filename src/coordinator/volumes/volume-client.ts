@@ -128,6 +128,7 @@ async function receive(
 ): Promise<ImportedArchive> {
   const progress = { isPreviousDataDeleted: false };
   try {
+    // The operation produces output only to report that it deletes the previous data.
     const upload = operations.stream(node, "importArchive", request, { input: archive });
     return await finish(upload, () => void (progress.isPreviousDataDeleted = true));
   } catch (cause) {

@@ -42,8 +42,8 @@ export class VolumeDeletionController extends Controller {
   async #delete(volume: string, { nodeId, wasUsed }: PendingDataDeletion): Promise<Retry | undefined> {
     const { queue, log } = this.context;
     try {
-      const isDeleted = await this.#input.deleteOn(nodeId, volume, wasUsed === true);
-      await queue.commit(recordDataDeleted(volume, nodeId, isDeleted));
+      const hadData = await this.#input.deleteOn(nodeId, volume, wasUsed === true);
+      await queue.commit(recordDataDeleted(volume, nodeId, hadData));
       return undefined;
     } catch (error) {
       const reason = reasonOf(error);

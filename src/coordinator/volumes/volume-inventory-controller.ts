@@ -1,10 +1,8 @@
 // Keeps the coordinator's volume records consistent with the data on the nodes. Each node stores a history with its
 // copy of a volume's data, and the history shows whether that copy is current. This controller reads each node's
-// inventory (its volumes and their histories) and updates the records. A `Reading` caches one inventory, and becomes
-// invalid when the node's key from `inventoryKeys` changes. After a change such as a move, the controller also writes
-// each copy's new role, such as "primary", to its history. Tasks have to wait for this controller only if the
-// coordinator was restored from a backup. `awaitedNodes` lists the nodes that have not reported their volumes since
-// that restore.
+// inventory (its volumes and their histories) and updates the records. After a change such as a move, the controller
+// also writes each copy's new role, such as "primary", to its history. Tasks have to wait for this controller only if
+// the coordinator was restored from a backup.
 
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { reasonOf } from "../../core/model/errors.ts";
@@ -29,6 +27,10 @@ export type VolumeInventoryControllerInput = {
   readonly newIds: () => IdSource;
 };
 
+/**
+ * A node's cached inventory, which was requested at `bootMs`. `key` is the node's cache key from `inventoryKeys`. That
+ * key changes when the state suggests that the node's volumes have changed, and the reading is then invalid.
+ */
 type Reading = { readonly key: string | undefined; readonly bootMs: number; readonly inventory: Inventory };
 
 export class VolumeInventoryController extends Controller {
@@ -50,6 +52,7 @@ export class VolumeInventoryController extends Controller {
 
   protected override async reconcile(): Promise<NextRunMs> {
     const { queue, clock, worldOf } = this.context;
+    // These list the nodes and hosts that have not reported their volumes since the coordinator was restored.
     const { awaitedNodes, uncheckedHosts } = clusterOf(queue.state);
     if (queue.state.volume.size === 0 && awaitedNodes === undefined && uncheckedHosts === undefined)
       return CHECK_INTERVAL_MS;

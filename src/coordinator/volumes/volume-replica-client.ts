@@ -22,7 +22,7 @@ export type VolumeReplicaClient = {
   readonly sync: (from: Node, to: Node, volume: Volume, isPaused: boolean, isSeparate?: boolean) => Promise<boolean>;
   /** Pauses the containers that use the volumes, for at most MAX_PAUSE_MS. */
   readonly pause: (from: Node, volumes: readonly Volume[]) => Promise<void>;
-  /** Resumes the containers. Rejects if one of them is no longer paused. */
+  /** Resumes the containers. Rejects if the pause of one of them ended before this call. */
   readonly resume: (from: Node, volumes: readonly Volume[]) => Promise<void>;
   /** Rejects unless the staging volume matches the source at the time of the pause. */
   readonly verify: (from: Node, to: Node, volume: Volume) => Promise<void>;

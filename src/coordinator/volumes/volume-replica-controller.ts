@@ -2,7 +2,7 @@
 // allowed. Most data is copied while the services run. If the services write continuously, their containers are paused
 // while the last changes are copied, so that the replica is a consistent snapshot. An interrupted sync leaves the
 // previous replica intact, and the next attempt resumes the sync. `client` runs syncs on the nodes. `store` lists the
-// nodes' volumes and activates copied data. A `stage` is a replica's next action.
+// nodes' volumes and activates copied data.
 
 import { shouldAutoPromote, autoPromote } from "../../core/commands/volumes/promote-volume-replica.ts";
 import {
@@ -59,7 +59,7 @@ export class VolumeReplicaController extends Controller {
   protected override reconcile(): NextRunMs {
     const { queue, worldOf, clock } = this.context;
     const world = worldOf(queue.state);
-    if (planVolumeReplicas(world, clock.nowMs()).length > 0) this.jobs.run("records", () => this.#syncRecords());
+    if (planVolumeReplicas(world, clock.nowMs()).length > 0) this.jobs.run("records", () => this.#updateRecords());
     this.#discardObsoleteStaging(world);
     for (const replica of world.state.volumeReplica.values()) this.#startJob(world, replica);
     return CHECK_INTERVAL_MS;
@@ -69,13 +69,13 @@ export class VolumeReplicaController extends Controller {
     const { clock } = this.context;
     if (shouldAutoPromote(world, replica, clock.nowMs()))
       return this.jobs.run(`promote ${replica.id}`, () => this.#autoPromote(replica));
-    const stage = nextReplicaAction(world, replica, clock.nowMs());
-    const sourceNodeId = stage.kind === "copy" ? stage.from : undefined;
-    if (stage.kind === "wait" || (sourceNodeId !== undefined && this.#busySourceNodes.has(sourceNodeId))) return;
+    const action = nextReplicaAction(world, replica, clock.nowMs());
+    const sourceNodeId = action.kind === "copy" ? action.from : undefined;
+    if (action.kind === "wait" || (sourceNodeId !== undefined && this.#busySourceNodes.has(sourceNodeId))) return;
     this.jobs.run(replica.id, async () => {
       if (sourceNodeId !== undefined) this.#busySourceNodes.add(sourceNodeId);
       try {
-        return await this.#runStage(world.state, replica, stage);
+        return await this.#runAction(world.state, replica, action);
       } finally {
         if (sourceNodeId !== undefined) this.#busySourceNodes.delete(sourceNodeId);
       }
@@ -83,7 +83,7 @@ export class VolumeReplicaController extends Controller {
   }
 
   /** Creates and deletes replica records to match the volumes' settings. */
-  async #syncRecords(): Promise<undefined> {
+  async #updateRecords(): Promise<undefined> {
     const { queue, worldOf, clock } = this.context;
     await queue.commit((state) => ({ changes: planVolumeReplicas(worldOf(state), clock.nowMs()), result: undefined }));
   }
@@ -112,13 +112,13 @@ export class VolumeReplicaController extends Controller {
    * Runs the replica's next step. "copy" syncs the data into staging volumes, and then replaces the replica with them.
    * "activate" does only the replacement, because the data has already been synced.
    */
-  async #runStage(state: State, replica: VolumeReplica, stage: ReplicaAction): Promise<Retry | undefined> {
+  async #runAction(state: State, replica: VolumeReplica, action: ReplicaAction): Promise<Retry | undefined> {
     const { queue, log, clock, worldOf } = this.context;
     const to = state.node.get(replica.nodeId);
     const volumes = replica.volumeIds.flatMap((id) => state.volume.get(id) ?? []);
-    if (to === undefined || stage.kind === "wait") return undefined;
+    if (to === undefined || action.kind === "wait") return undefined;
     try {
-      const from = stage.kind === "copy" ? state.node.get(stage.from) : undefined;
+      const from = action.kind === "copy" ? state.node.get(action.from) : undefined;
       if (from !== undefined) await this.#syncToStaging(replica, from, to, volumes);
       await this.#activate(replica, to, volumes);
       await queue.commit(recordReplicaSynced(replica, clock.nowMs()));

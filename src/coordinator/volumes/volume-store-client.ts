@@ -16,7 +16,10 @@ import type { AgentClient } from "../agent-client/client.ts";
 const TIMEOUT_MS = 30_000;
 
 export type VolumeStoreClient = {
-  /** Lists the node's volumes with their histories. Agents of davit 0.2.0 report no histories. */
+  /**
+   * Lists the node's volumes with their histories. Agents of davit 0.2.0 report no histories. Returns undefined if the
+   * agent is too old to list volumes.
+   */
   readonly list: (node: Node) => Promise<Inventory>;
   /**
    * Records the role of the node's data, such as "primary", and returns the data's history. Rejects with `conflict` if

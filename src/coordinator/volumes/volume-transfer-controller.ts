@@ -61,6 +61,7 @@ export class VolumeTransferController extends Controller {
     for (const [id, abort] of this.#copyAborts) {
       const transfer = state.volumeTransfer.get(id);
       const stage = transfer && nextTransferAction(worldOf(state), transfer);
+      // Only the stages `end` and `unlock` have a reason.
       if (stage === undefined || "reason" in stage) abort.abort(new Error(stage?.reason ?? "the transfer has ended"));
     }
     for (const [id, { transfer, volumes }] of this.#needingCleanup) {
@@ -128,6 +129,7 @@ export class VolumeTransferController extends Controller {
     if (stage.kind === "end" || to === undefined) {
       await queue.commit(endTransfer(id, stage.kind === "end" ? stage.reason : "ended"));
     } else if (stage.kind === "unlock") {
+      // `#runStage` records this error as a failed attempt. That unlocks the volumes, so the services restart.
       throw new Error(stage.reason);
     } else if (stage.kind === "copy" && from !== undefined) {
       await this.#copyWhileRunning(id, from, to, volumes, signal);

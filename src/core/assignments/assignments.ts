@@ -45,7 +45,8 @@ export function nodeAssignment(state: State, node: Node): NodeAssignment {
 
 /**
  * Builds a task's section, with everything that the agent needs to run it without the coordinator. `awaits` lists the
- * ports on which the task must listen to be ready. With `onlyPrepare`, the container is created but not started yet.
+ * ports on which the task must listen to be ready. With `onlyPrepare`, the container is created but not started yet. A
+ * task gets no drain time if no other task can serve its requests while it stops (`isLastServing`).
  */
 export function taskAssignment(state: State, task: Task): TaskAssignment {
   const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));

@@ -7,8 +7,8 @@ import { DEFAULT_SETTLE_MS, isJobMode, type ServiceSpec } from "../model/service
 
 /**
  * Returns the ports that davit routes connections to (`called`) and the ports that are only exposed (`declared`).
- * Returns undefined if ports do not decide readiness: the service has a health check or a custom settle time, or davit
- * routes no connections to it.
+ * Returns undefined if ports do not decide readiness. That is the case if the service has a health check, is a job,
+ * sets its own `networkMode`, or sets its own `settleMs` (how long a task must run before it counts as ready).
  */
 export function awaitedPorts({
   mode,

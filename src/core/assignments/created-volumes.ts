@@ -6,9 +6,9 @@ import type { Change } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 
 /**
- * Records that a volume exists on a node as soon as a task with that volume has started there. The node is added to the
- * volume's pin, which is the record of where its data is. If the volume's earlier data was abandoned or moved
- * (`hasReplacedData`), only tasks whose desired state is "running" count.
+ * Records that a volume exists on a node as soon as a task with that volume has started there. The volume's pin is the
+ * record of where its data is. If the pin lists the node in `nodeIds`, the node is added to `createdOnNodeIds`. If the
+ * volume's earlier data was abandoned or moved (`hasReplacedData`), only tasks whose desired state is "running" count.
  */
 export function recordCreatedVolumes(state: State): readonly Change[] {
   // This runs before every plan, so return early if no volume is pinned.

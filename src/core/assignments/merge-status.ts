@@ -10,13 +10,13 @@ export function stateRank(state: TaskState): number {
 
 /**
  * Returns the status to store, or undefined if the report is not newer than the stored status. Statuses are ordered by
- * attempt, then by state. If both are equal, the report wins.
+ * attempt, then by state. If both are equal, the report wins, unless it changes nothing or would clear `exhausted`.
  */
 export function mergeStatus(stored: TaskStatus | undefined, reported: TaskStatus): TaskStatus | undefined {
   if (stored === undefined) return reported;
   // An agent that has lost its data may report too few attempts, or an earlier state. If the report says that the task
   // will not run again, record that anyway.
-  if (reported.attempt <= stored.attempt && isFinal(reported) && !isFinal(stored))
+  if (reported.attempt <= stored.attempt && willNotRunAgain(reported) && !willNotRunAgain(stored))
     return stateRank(reported.state) >= stateRank(stored.state)
       ? { ...reported, attempt: stored.attempt }
       : { ...stored, exhausted: true };
@@ -31,7 +31,7 @@ export function mergeStatus(stored: TaskStatus | undefined, reported: TaskStatus
 }
 
 /** True if the task will not run again. `exhausted` means that its restart policy allows no further attempt. */
-function isFinal({ state, exhausted }: TaskStatus): boolean {
+function willNotRunAgain({ state, exhausted }: TaskStatus): boolean {
   return state === "shutdown" || exhausted;
 }
 

@@ -51,7 +51,7 @@ export function putCertificate(name: string, certificate: SealedCertificate): Co
   };
 }
 
-/** Deletes a user's certificate. Throws `in_use` while a route uses it. */
+/** Deletes a user's certificate. Throws `in_use` while a route names it in its `tls` setting. */
 export function removeCertificate(name: string): Command<Certificate> {
   return (state) => {
     const record = findCertificate(state, "remove", name);
@@ -133,6 +133,7 @@ export function validateCertificateReferences(specs: readonly ServiceSpec[], sta
   );
 }
 
+/** `isExplicit` means that the route's `tls` setting names the certificate, instead of leaving the choice to davit. */
 type CertificateUse = { readonly service: string; readonly host: string; readonly isExplicit: boolean };
 
 function routesUsing(state: State, name: string): readonly CertificateUse[] {

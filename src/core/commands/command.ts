@@ -52,7 +52,7 @@ export type DigestSource = {
   readonly digestOf: (lookup: DigestLookup, current: string | undefined) => string | undefined;
 };
 
-/** The record must still have this index at commit time. Index 0 means that it must not exist. */
+/** The record must still have this index (version counter) at commit time. Index 0 means that it must not exist. */
 export type RecordPrecondition = {
   readonly kind: RecordKind;
   readonly id: string;

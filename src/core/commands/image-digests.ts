@@ -12,8 +12,8 @@ import { ChangeSet } from "./change-set.ts";
 import type { CommandContext, CommandOutcome } from "./command.ts";
 
 /**
- * Whether versions of this specification record a digest. A job with `pull_policy: always` does not, because each of
- * its runs pulls the tag.
+ * Whether davit resolves the image tag of this specification and records the digest in its versions. It does not for a
+ * job with `pull_policy: always`, because each run of the job pulls the tag.
  */
 export function followsTag({ mode, template: { container } }: ServiceSpec): boolean {
   const { image, pullPolicy } = container;

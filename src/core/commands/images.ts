@@ -41,7 +41,10 @@ export function parseImageName(text: string): string {
   });
 }
 
-/** Records an image whose blobs are already stored. The given name refers to this image from now on. */
+/**
+ * Records an image whose blobs are already stored. The given name refers to this image from now on. An image is tagged
+ * (`isCurrent`) as long as its name refers to it.
+ */
 export function addImage({ name: rawName, stack }: ImageSelector, content: ImageContent): Command<StoredImage> {
   return (state, { hash, nowMs }) => {
     const name = parseImageName(rawName);

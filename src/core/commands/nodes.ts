@@ -22,7 +22,8 @@ const NODE_NAME = /^[a-zA-Z0-9][a-zA-Z0-9.-]{0,62}$/;
 const LABEL_KEY = /^[a-zA-Z0-9][a-zA-Z0-9_./-]{0,127}$/;
 const MAX_LABEL_VALUE_CHARS = 1_024;
 /**
- * These two patterns match the IDs and the kinds of generic resources. A kind is a name such as `gpu` or `NVIDIA-GPU`.
+ * These two patterns match the IDs and the kinds of generic resources, which are resources that the user defines for a
+ * node. A kind is a name such as `gpu` or `NVIDIA-GPU`.
  */
 const GENERIC_ID = /^[a-zA-Z0-9_./:=@+-]{1,128}$/;
 const GENERIC_KIND = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/;
@@ -76,7 +77,8 @@ function patchedMeshEndpoint(
 
 /**
  * Confirms that a node will not return, so that its tasks are replaced immediately. Throws `conflict` for a connected
- * node.
+ * node. After a restore from a backup, `formerlyDeadNodeIds` lists the nodes that were dead in the backup. They may
+ * have returned since, so a user must confirm them again.
  */
 export function confirmDead(input: { readonly ref: string; readonly isConnected: boolean }): Command<Node> {
   return (state, { nowMs }) => {
@@ -113,6 +115,7 @@ export function confirmUnknownHostDead(name: string): Command<void> {
     const { uncheckedHosts: hosts = [] } = cluster;
     const dead = hosts.find((host) => host.name === name);
     if (dead === undefined) throw new DavitError("not_found", `no volume waits for a host named ${name}`);
+    // The host stays in the list, but loses its `isUnknown` flag.
     const uncheckedHosts = hosts.map((host) => (host === dead ? { name, host: host.host } : host));
     const changeSet = new ChangeSet();
     changeSet.change({ op: "put", kind: "cluster", record: { ...cluster, uncheckedHosts } });

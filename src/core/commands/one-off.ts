@@ -58,6 +58,7 @@ export function createOneOffFrom({ stack, secrets }: OneOffTemplate, options: On
   };
 }
 
+/** `original` is the specification to copy. `source` is the deployed service of that name, if there is one. */
 function copyService(original: ServiceSpec, source: Service | undefined, options: OneOffOptions): Command<Service> {
   return (state, context) => {
     if (isFunction(original.template.container))

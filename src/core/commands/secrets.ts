@@ -38,8 +38,8 @@ export function putSecret(newSecret: IncomingSecret, replace: boolean): Command<
         { hint: "create another secret, set x-davit.backup.password to its name, and use a new repository" },
       );
     const changeSet = new ChangeSet();
-    const step = storeSecret(state, newSecret, undefined, context, changeSet);
-    if (step.kind === "unchanged" && existing !== undefined) return unchanged(existing);
+    const plannedChange = storeSecret(state, newSecret, undefined, context, changeSet);
+    if (plannedChange.kind === "unchanged" && existing !== undefined) return unchanged(existing);
     updateServices(state, newSecret, context, changeSet);
     const outcome = changeSet.finish(undefined);
     const stored = outcome.changes.find((change) => change.op === "put" && change.kind === "secret");

@@ -1,5 +1,5 @@
 // Defines the commands for a single service: scale, update, restart, roll back and remove. Each increments the
-// service's index once, or changes nothing. Pure.
+// service's `index` (its revision number) once, or changes nothing. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import { isFunction } from "../model/function.ts";

@@ -66,6 +66,7 @@ export function createToken(request: TokenRequest): Command<UserToken> {
     changeSet.event(
       tokenEvent("token.created", record, `for a ${role}${stack === undefined ? "" : ` of stack ${stack}`}`),
     );
+    // `index` is a record's version number, which starts at 1.
     return changeSet.finish({ ...record, index: 1 });
   };
 }

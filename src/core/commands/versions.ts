@@ -39,6 +39,7 @@ export function rollbackTarget(state: State, { id, previousVersion = 0 }: Servic
   return versionsOf(state, id).findLast(({ version, stable }) => stable && version < previous.version) ?? previous;
 }
 
+/** Builds the record of a new version. `current` is the version before it. `isForced` is true for a restart. */
 export function versionRecord(
   serviceId: Service["id"],
   version: number,

@@ -57,7 +57,10 @@ function hasVersionStarted(world: World, service: Service, version: ServiceVersi
   return tasks.some((task) => task.nodeId !== undefined && isCurrent(world.state, service, version, task));
 }
 
-/** Whether a dependency is being updated too. During an update, a service waits only for such dependencies. */
+/**
+ * Whether a dependency is being updated too. A job always counts as being updated. During an update, a service waits
+ * only for such dependencies.
+ */
 function isChanging(world: World, service: Service): boolean {
   if (isJobMode(service.mode)) return true;
   const rollout = world.state.rollout.get(service.id);

@@ -143,7 +143,7 @@ export function versionOutcomes(rollout: Rollout, atMs: number, state: State): r
   const isSuperseded =
     previousRollout !== undefined &&
     previousRollout.toVersion !== toVersion &&
-    (isRollingBack || !isFinalState(previousRollout.state));
+    (isRollingBack || !hasFinished(previousRollout.state));
   const hasFailed = isSuperseded && isPausedByFailure(previousRollout);
   const reason = isRollingBack
     ? message
@@ -161,6 +161,6 @@ export function wasReplacedAfterFailure({ stable, outcome }: ServiceVersion): bo
   return !stable && outcome?.message.startsWith(FAILED_UPDATE) === true;
 }
 
-function isFinalState(state: RolloutState): boolean {
+function hasFinished(state: RolloutState): boolean {
   return state === "completed" || state === "rolled_back";
 }

@@ -165,19 +165,20 @@ export function isResizeRefused(state: State, task: Task): boolean {
 
 /**
  * Whether the task is up to date: it has the service's current template, and no restart was forced since its creation.
+ * `force` counts the service's forced restarts, and a task keeps the count from its creation.
  */
 export function isCurrent(state: State, service: Service, version: ServiceVersion, task: Task): boolean {
   if (task.force < service.force || isResizeRefused(state, task)) return false;
   if (task.specVersion === version.version) return true;
-  const own = state.serviceVersion.get(versionKey(service.id, task.specVersion));
-  if (own?.templateHash !== version.templateHash) return false;
+  const taskVersion = state.serviceVersion.get(versionKey(service.id, task.specVersion));
+  if (taskVersion?.templateHash !== version.templateHash) return false;
   // After the coordinator is restored from a backup, a version may be rebuilt from the tasks on the nodes. It has the
   // original version's hash, but its placement allows only those nodes. So if the task has no node yet, compare the
   // placement too.
-  return task.nodeId !== undefined || deepEqual(own.spec.template.placement, version.spec.template.placement);
+  return task.nodeId !== undefined || deepEqual(taskVersion.spec.template.placement, version.spec.template.placement);
 }
 
-/** Whether the task has failed since its limits were changed. */
+/** Whether the task has failed since its limits were changed. `resize.failures` counts the earlier failed attempts. */
 export function hasFailedSinceResize(task: Task, status: TaskStatus | undefined): boolean {
   if (task.resize === undefined || status === undefined) return false;
   return (status.state === "running" && status.healthy === false) || failedAttempts(status) > task.resize.failures;

@@ -30,6 +30,10 @@ export function unknownHostsWithData(state: State, { id }: Volume): readonly str
   return cluster.uncheckedHosts.filter(({ isUnknown }) => isUnknown === true).map(({ name }) => name);
 }
 
+/**
+ * Returns why the volume is on hold, or undefined if it is not. `volumePin` records where a volume's data is.
+ * `awaitedNodes` are the nodes that have not reported their volumes since the coordinator was restored.
+ */
 export function volumeHold(state: State, volume: Volume): VolumeHold | undefined {
   const [cluster] = state.cluster.values();
   const conflict = state.volumePin.get(volume.id)?.conflict;
@@ -37,7 +41,7 @@ export function volumeHold(state: State, volume: Volume): VolumeHold | undefined
   const unknownHosts = unknownHostsWithData(state, volume);
   if ((awaitedNodes === undefined && conflict === undefined && unknownHosts.length === 0) || !hasHistory(volume))
     return undefined;
-  const choose = `davit volume use ${volume.name} --node NODE`;
+  const chooseCommand = `davit volume use ${volume.name} --node NODE`;
   if (awaitedNodes !== undefined)
     return {
       reason: `the coordinator was restored, and ${awaitedNodes.join(", ")} may have newer data`,
@@ -51,7 +55,7 @@ export function volumeHold(state: State, volume: Volume): VolumeHold | undefined
   if (conflict?.kind === "missing")
     return {
       reason: `newer data may be on ${conflict.nodes.join(", ") || "a node that has not answered"}`,
-      hint: `bring that node back, or add it again with davit node add. If it is gone for good, compare the copies in davit volume ls, and choose one: ${choose}. If no copy is left, run davit volume forget ${volume.name} --node NODE, and then restore a backup if there is one`,
+      hint: `bring that node back, or add it again with davit node add. If it is gone for good, compare the copies in davit volume ls, and choose one: ${chooseCommand}. If no copy is left, run davit volume forget ${volume.name} --node NODE, and then restore a backup if there is one`,
     };
   const nodes = conflict?.nodes ?? [];
   return {
@@ -59,7 +63,7 @@ export function volumeHold(state: State, volume: Volume): VolumeHold | undefined
       nodes.length > 1
         ? `the copies on ${nodes.join(" and ")} may each have writes that the other lacks`
         : `the data history recorded on ${nodes.join()} says that the data there is not the current data`,
-    hint: `compare the copies in davit volume ls, and choose one: ${choose}. The others stay until you run davit volume prune`,
+    hint: `compare the copies in davit volume ls, and choose one: ${chooseCommand}. The others stay until you run davit volume prune`,
   };
 }
 

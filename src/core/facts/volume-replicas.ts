@@ -17,7 +17,7 @@ export function volumeReplicaOf({ volumeReplica: replicaRecords }: State, id: Vo
 
 /**
  * Returns the nodes that hold stale data of a volume, except the node with the volume replica. They are listed in
- * `staleNodeIds` of the volume's pin, the record of where its data is.
+ * `staleNodeIds` of the volume's pin. The pin is the record of where the volume's data is.
  */
 export function staleDataNodesOf(state: State, { id }: Pick<Volume, "id">): readonly NodeId[] {
   const { staleNodeIds = [] } = state.volumePin.get(id) ?? {};

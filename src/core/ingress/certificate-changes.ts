@@ -81,7 +81,10 @@ export function challengeStarted(
   return { changes: [putChange(record)], events: [], result: undefined };
 }
 
-/** Removes certificates that no route uses any more. */
+/**
+ * Removes certificates that no route uses any more. A certificate is kept if its record has changed in the meantime,
+ * which a different `index` shows.
+ */
 export function certificatesRemoved(state: State, certificates: readonly Certificate[]): CertificateChangeSet {
   const removableCertificates = certificates.filter(({ id, index }) => state.certificate.get(id)?.index === index);
   return {

@@ -16,7 +16,7 @@ export type CertificatePlan = {
 };
 
 const MINUTE_MS = 60_000;
-/** Retry delays after consecutive failures. Public servers allow five failures per name and hour. */
+/** Retry delays after consecutive failures. Public authorities allow five failures per name and hour. */
 const RETRY_DELAYS_MS = [1, 5, 15, 60, 240].map((minutes) => minutes * MINUTE_MS);
 /**
  * A certificate is renewed after this fraction of its lifetime. Jitter moves the renewal earlier by up to a twentieth

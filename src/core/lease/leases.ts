@@ -10,8 +10,8 @@ import { HEARTBEAT_INTERVAL_MS, LEASE_MS } from "../model/lease.ts";
 import type { Presence } from "../model/world.ts";
 
 /**
- * After this much silence a node is probed through another node, so that the result is available when the lease
- * expires.
+ * After this much silence, the coordinator tries to reach a node through another node (an indirect probe). The probe
+ * starts this early so that its result is available when the lease expires.
  */
 export const INDIRECT_PROBE_AFTER_MS = HEARTBEAT_INTERVAL_MS * 1.5;
 /**
@@ -25,6 +25,7 @@ export const INDIRECT_PROBE_GRACE_MS = 1_000;
 export type IndirectProbe = "none" | "pending" | "failed";
 
 export type NodeLease = {
+  /** When the lease began: the time of the last heartbeat, or the time at which the node was given a full lease. */
   readonly receivedMs: number;
   /** The node has sent a heartbeat since the coordinator started, and its session is open. */
   readonly isConnected: boolean;

@@ -123,7 +123,10 @@ export type Assignments = {
   readonly sections: Readonly<Record<string, { readonly hash: string; readonly content: AssignmentSection }>>;
 };
 
-/** The version of a node's assignments or routes. */
+/**
+ * The version of a node's assignments or routes. `epoch` numbers the starts of the coordinator, and `generation` grows
+ * with each change.
+ */
 export type DocumentVersion = { readonly epoch: number; readonly generation: number };
 
 /** Compares two versions by epoch, then by generation. */

@@ -1,8 +1,8 @@
 // Suggests the intended name for a mistyped one. Pure.
 
 /**
- * Returns the candidate with the smallest edit distance to `name`, up to `maxDistance`. Returns undefined if none is
- * close enough.
+ * Returns the candidate with the smallest edit distance to `name`. The distance may be at most `maxDistance`, and at
+ * most half of the candidate's length. Returns undefined if no candidate is close enough.
  */
 export function closestMatch(name: string, candidates: Iterable<string>, maxDistance = 2): string | undefined {
   let best: { readonly name: string; readonly distance: number } | undefined;

@@ -28,8 +28,9 @@ export type DataHistory = {
   /** The name of the volume that the data belongs to. Replaced data is stored under another name. */
   readonly volume: string;
   /**
-   * Identifies one continuous sequence of writes. Copies inherit the ID. Imported data, a recreated volume and stale
-   * data that is used again each get a new ID. So a replica is an earlier state of any data with the same ID.
+   * Identifies one continuous sequence of writes. Copies inherit the ID. The data gets a new ID when it is imported,
+   * when the volume is recreated, and when stale data is used again. So a replica is an earlier state of any data with
+   * the same ID.
    */
   readonly dataId: string;
   readonly lineage: Lineage;

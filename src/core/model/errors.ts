@@ -20,7 +20,10 @@ export type ErrorDetail = {
   readonly hint?: string;
 };
 
-/** An error that a user can act on. `message` has the form "verb object: reason", and the hint says what to do. */
+/**
+ * An error that a user can act on. `message` has the form "verb object: reason", and the hint says what to do. `kind`
+ * identifies a specific case within the broader `code`.
+ */
 export class DavitError extends Error {
   override readonly name = "DavitError";
   readonly code: ErrorCode;

@@ -24,6 +24,7 @@ export type RemovedNode = {
   readonly removedAtMs: number;
   /** Set if the agent and its containers may still run there. davit cleans up the host when it is reachable again. */
   readonly cleanup?: {
+    /** The time after which a failed attempt is not retried. */
     readonly untilMs: number;
     /** The reason why davit stopped retrying. Absent while it still retries. */
     readonly abortReason?: string;

@@ -52,8 +52,8 @@ export function idSourceFrom(seed: string): IdSource {
 }
 
 /**
- * Hashes a text to ID_BYTES bytes with independent 32-bit FNV-1a lanes, finalised as in MurmurHash3. It is not
- * cryptographic, because ids are not secret.
+ * Hashes a text to `ID_BYTES` bytes. Each group of four bytes (a "lane") is a separate 32-bit FNV-1a hash, finalised as
+ * in MurmurHash3. The hash is not cryptographic, because ids are not secret.
  */
 function hashToBytes(text: string): Uint8Array {
   const bytes = new Uint8Array(ID_BYTES);

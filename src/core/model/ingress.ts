@@ -19,8 +19,8 @@ export const MAX_ROUTES_PER_SERVICE = 100;
 const MAX_HOST_LENGTH = 253;
 const LABEL = /^(?!-)[a-z0-9-]{1,63}(?<!-)$/;
 /**
- * A literal request path without a query or percent escapes, which could be decoded twice. DOT_SEGMENT checks for dot
- * segments.
+ * Matches a literal request path without a query. Percent escapes are not allowed, because they could be decoded twice.
+ * `DOT_SEGMENT` finds the segments `.` and `..`.
  */
 const PATH = /^(\/[A-Za-z0-9._~!$&()+,;=:@-]+)+$|^\/$/;
 const DOT_SEGMENT = /(^|\/)\.{1,2}(\/|$)/;

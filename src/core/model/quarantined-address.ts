@@ -7,6 +7,8 @@
  */
 export type QuarantinedAddress = {
   readonly id: string;
-  /** The first generation of routes without this address. Absent until the control loop sets it. */
+  /**
+   * The generation (version number) of the first routes without this address. Absent until the control loop sets it.
+   */
   readonly generation?: number;
 };

@@ -64,6 +64,7 @@ export type Cluster = {
    * data, so they are awaited until a user confirms them dead again.
    */
   readonly formerlyDeadNodeIds?: readonly NodeId[];
+  /** The hosts that have not reported their volumes since a restore: dead nodes, and hosts that the backup lacks. */
   readonly uncheckedHosts?: readonly UncheckedHost[];
   /** Staging volumes (temporary volumes that receive copied data) that still have to be deleted. */
   readonly stagingLeftovers?: readonly StagingLeftover[];
@@ -196,6 +197,7 @@ export type Task = {
   /** The number of the job run that the task belongs to. Absent if the service is not a job. */
   readonly run?: number;
   readonly specVersion: number;
+  /** The value of `Service.force` when the task was created. */
   readonly force: number;
   readonly desired: DesiredState;
   /** The reason for `desired`, such as "replaced: n2 is lost" or "scaled to 2". */
@@ -470,7 +472,7 @@ export type UserToken = {
   readonly revokedAtMs?: WallMs;
 };
 
-/** One of the cluster's signing keys. The private key is stored encrypted. Key: the JWK's `kid`. */
+/** One of the cluster's signing keys. The private key is stored encrypted. The record's ID is the JWK's `kid`. */
 export type IssuerKey = {
   readonly id: string;
   readonly publicJwk: string;
@@ -480,7 +482,7 @@ export type IssuerKey = {
   readonly retiredAtMs?: WallMs;
 };
 
-/** The cluster's SSH key pair, used after the join. One record, key "cluster". */
+/** The cluster's SSH key pair, used after the join. There is one record, with the ID "cluster". */
 export type ClusterKey = { readonly id: string; readonly publicKey: string; readonly sealedPrivateKey: string };
 
 /** Maps the name of each record kind, as used in changes and in the store, to its type. */

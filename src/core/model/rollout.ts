@@ -6,14 +6,12 @@ import type { ServiceId, TaskId, WallMs } from "./ids.ts";
 
 export type { RolloutState } from "../../contract/constants.ts";
 
-/**
- * The newest rollout of a service. There is one record per service. Key: the service's id. `force` is the service's
- * count of forced restarts for this rollout.
- */
+/** The newest rollout of a service. There is one record per service. Key: the service's id. */
 export type Rollout = {
   readonly id: ServiceId;
   readonly fromVersion?: number;
   readonly toVersion: number;
+  /** The service's counter of forced restarts. This is the value of the counter that the rollout applies. */
   readonly force: number;
   readonly state: RolloutState;
   readonly startedAtMs: WallMs;

@@ -1,6 +1,7 @@
 // Defines routes: the network configuration that a node needs to reach, resolve, load-balance and isolate all tasks of
-// the cluster. Like assignments, routes consist of sections with a content hash each and are versioned by (epoch,
-// generation). Every node gets the same sections. Pure.
+// the cluster. Routes consist of sections, and each section has a content hash. Every node gets the same sections.
+// Routes are versioned in the same way as a node's task assignments: by epoch (one run of the coordinator process) and
+// generation. Pure.
 
 import type { NodeId, ServiceId, TaskId } from "./ids.ts";
 import type { PublishedPort } from "./published-port.ts";
@@ -67,7 +68,7 @@ export type Endpoint = {
   readonly standing: EndpointState;
 };
 
-/** Allows the service `from` to call the listed ports. An empty list of rules allows no caller. */
+/** Allows the service `from` to call the listed ports. If a service's `policy` is empty, no service may call it. */
 export type PolicyRule = {
   readonly from: ServiceId;
   readonly ports: readonly { readonly port: number; readonly protocol: PortProtocol }[];

@@ -52,7 +52,7 @@ export function isVariableText(bytes: Uint8Array): boolean {
   }
 }
 
-/** One use of a secret in a container. */
+/** One use of a secret in a container. `value` is the id of a `SecretValue`. */
 export type SecretUse = { readonly secret: string; readonly value?: string };
 
 /** Returns the secrets that a container uses as files or environment variables. */

@@ -50,8 +50,9 @@ export type BackupRun = {
    * confirmation because new snapshots may cause the retention policy to delete the existing backups.
    */
   readonly isForced?: true;
-  /** The number of failed attempts. `message` is the last error, or the reason for waiting. */
+  /** The number of failed attempts. */
   readonly failures?: number;
+  /** The last error, or the reason for waiting. */
   readonly message?: string;
   /** Set once the overdue event has been emitted. */
   readonly isOverdue?: true;

@@ -34,7 +34,7 @@ export type VolumePin = {
    * data.
    */
   readonly staleUsedAtMs?: Readonly<Record<string, number>>;
-  /** Set if the node on which the volume was created no longer has it. */
+  /** Set if the volume no longer exists on the node where it was created. */
   readonly isMissing?: true;
   /** Set while davit cannot tell which copy is the newest. */
   readonly conflict?: DataConflict;

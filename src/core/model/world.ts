@@ -53,8 +53,8 @@ export type World = {
   /** Nodes whose agents last reported that the host is shutting down. Absent if there are none. */
   readonly shuttingDown?: ReadonlySet<NodeId>;
   /**
-   * Returns how long a node has not responded, in milliseconds of boot time, or 0 for an unknown node. The count
-   * restarts when the coordinator starts or stalls, and when failover resumes.
+   * Returns for how many milliseconds a node has not responded, or 0 for an unknown node. The time comes from the clock
+   * that counts since boot. The count restarts when the coordinator starts or stalls, and when failover resumes.
    */
   readonly unresponsiveMs: (id: NodeId) => number;
   /** True while more than half of the nodes are not responding. No task is replaced then. */

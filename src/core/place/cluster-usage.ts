@@ -111,6 +111,7 @@ export class ClusterUsage {
     const counts = new Map<NodeId, number>();
     for (const task of this.#tasksByVersion.get(key) ?? []) {
       if (task.nodeId === undefined || nowMs - (task.endedAtMs ?? nowMs) > FAILURE_WINDOW_MS) continue;
+      // Ignore failures from before the node last recovered from a fault.
       const recoveredAtMs = this.#state.nodeStatus.get(task.nodeId)?.recoveredAtMs;
       if (recoveredAtMs !== undefined && (task.endedAtMs ?? nowMs) < recoveredAtMs) continue;
       const failureCount = failedAttempts(this.#state.taskStatus.get(task.id));
@@ -213,6 +214,7 @@ export class ClusterUsage {
     return hasTerminated(this.#state.taskStatus.get(id));
   }
 
+  /** Adds the task to the node's totals, or subtracts it if `sign` is -1. */
   #countTask(usage: NodeUsage, task: Task, sign: 1 | -1): void {
     const version = this.#versionOf(task);
     if (!this.#hasTerminated(task)) this.#countResources(usage, task, version, sign);
@@ -285,8 +287,8 @@ export class ClusterUsage {
   }
 
   /**
-   * Returns the resources that a task reserves. Until the agent confirms a resize (`limitsOf` is the version whose
-   * limits apply), the larger of the old and new amounts counts.
+   * Returns the resources that a task reserves. Until the agent confirms a resize, the larger of the old and new
+   * amounts counts. `limitsOf` in the task's status is the version whose limits the agent has applied.
    */
   #reservedBy(task: Task, version: ServiceVersion | undefined): ResourceAmounts | undefined {
     const currentReservations = version?.spec.template.resources.reservations;

@@ -1,7 +1,7 @@
-// Parses, validates and evaluates placement constraints such as `node.labels.zone in (a, b)` or `node.labels.disk_gb >=
-// 500`. A value may be a pattern with `*` and `?`, or a CIDR network for addresses. Patterns are user input, so
-// matching must stay fast: its worst-case time is proportional to the pattern's length multiplied by the value's
-// length. Pure.
+// Parses, validates and evaluates placement constraints, such as `node.labels.zone in (a, b)` or the comparison
+// `node.labels.disk_gb >= 500`. A value may be a pattern with `*` and `?`, or a CIDR network for addresses. Patterns
+// are user input, so matching must stay fast: its worst-case time is proportional to the pattern's length multiplied by
+// the value's length. Pure.
 
 import { assertNever } from "../model/invariant.ts";
 import { closestMatch } from "../model/closest-match.ts";

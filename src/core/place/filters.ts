@@ -44,8 +44,8 @@ export function filterFailure(context: SchedulingContext, usage: NodeUsage): Fil
 }
 
 /**
- * Whether a node that is still connecting will be eligible once it has connected. A node recorded as lost does not
- * count.
+ * Whether a node that is still connecting will be eligible once it has connected. Returns false for a node that is
+ * recorded as lost. `lastSeenAtMs` is set only on such nodes.
  */
 export function isFeasibleOnceConnected(context: SchedulingContext, usage: NodeUsage): boolean {
   const { world } = context;

@@ -50,8 +50,8 @@ export type NodeUsage = {
   readonly addresses: Map<string, AddressUsage>;
   usedAddressCount: number;
   /**
-   * Quarantined addresses: they have no task, but some node may still route to them. Each maps to the first routes
-   * generation without it.
+   * Quarantined addresses have no task, but some node may still route to them. Each address maps to the first
+   * generation (version) of the routes that no longer contains it.
    */
   readonly quarantinedAddresses: Map<string, number>;
 };
@@ -162,6 +162,7 @@ export function nextAddress(world: World, usage: NodeUsage): string | undefined 
  * routes as soon as it returns.
  */
 function oldestQuarantinedAddress(world: World, { quarantinedAddresses, addresses }: NodeUsage): string | undefined {
+  // The quarantine record itself is one holder. A second holder is a task.
   const unused = [...quarantinedAddresses].filter(([address]) => (addresses.get(address)?.holders ?? 0) < 2);
   const [oldest] = unused.sort(([a, generationA], [b, generationB]) => generationA - generationB || (a < b ? -1 : 1));
   if (oldest === undefined) return undefined;

@@ -95,8 +95,8 @@ export function planPreemption(
   request: PlacementRequest,
 ): Preemption | undefined {
   const { priority = 0, preempt = false } = request.template.placement;
-  // A task that has just failed may not preempt: it would probably fail again, and the other tasks would have been
-  // stopped in vain.
+  // `request.avoid` lists the nodes on which the task has just failed. Such a task may not preempt: it would probably
+  // fail again, and the other tasks would have been stopped in vain.
   if (!preempt || priority === 0 || request.avoid.size > 0) return undefined;
   const context = schedulingContext(world, cluster, nowMs, request);
   const fixedNode = fixedNodeOf(context);
@@ -151,6 +151,7 @@ export function placeReplacement(
   const [currentNode, candidateNode] = [cluster.usageOf(from), cluster.usageOf(placement.placed.nodeId)];
   if (!("placed" in sameNodePlacement) || currentNode === undefined || candidateNode === undefined) return placement;
   const scores = scoresOf(schedulingContext(world, cluster, nowMs, request));
+  // A difference in a score that changes often (`isVolatile`) does not make a node clearly better.
   return scores.some(
     ({ scoreOf, isVolatile }) => isVolatile !== true && scoreOf(currentNode) !== scoreOf(candidateNode),
   )

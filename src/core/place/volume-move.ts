@@ -62,8 +62,8 @@ export function targetNodeProblem(
 ): string | undefined {
   const state = copyState(world.state);
   for (const id of volumeIds) state.volumePin.set(id, { id, nodeIds: [to] });
-  for (const { id, volumeIds: movingVolumes } of world.state.volumeTransfer.values())
-    if (movingVolumes.some((volume) => volumeIds.includes(volume))) state.volumeTransfer.delete(id);
+  for (const { id, volumeIds: transferredIds } of world.state.volumeTransfer.values())
+    if (transferredIds.some((volume) => volumeIds.includes(volume))) state.volumeTransfer.delete(id);
   const movingVolumes = volumeIds.flatMap((id) => state.volume.get(id) ?? []);
   const names = new Set(movingVolumes.map(({ name }) => name));
   const slots = new Set(movingVolumes.map(({ replica }) => replica?.slot ?? 1));

@@ -8,7 +8,9 @@ import type { Rollout } from "../model/rollout.ts";
 import type { VolumeReplica } from "../model/volume-replica.ts";
 import type { State } from "../model/world.ts";
 
-/** The smallest difference that counts as a clock jump. Smaller ones come from slewing and rounding. */
+/**
+ * The smallest difference that counts as a clock jump. Smaller ones come from gradual clock corrections and rounding.
+ */
 const MIN_CLOCK_JUMP_MS = 1_000;
 
 /** A simultaneous reading of a machine's wall clock and boot clock. */

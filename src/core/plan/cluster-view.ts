@@ -276,7 +276,10 @@ export class ClusterView {
     return taskName(task, this.#world.state);
   }
 
-  /** Returns the wait reason for a replacement whose predecessor must stop first, such as "the old web.1 on n2 stops first". */
+  /**
+   * Returns the wait reason for a replacement whose predecessor must stop first, such as "the old web.1 on n2 stops
+   * first".
+   */
   waitForStop(task: Task): Wait {
     const nodeName = this.nodeName(task.nodeId);
     const reason = `the old ${this.taskName(task)} on ${nodeName} stops first`;

@@ -36,7 +36,7 @@ export function reasonToRetryElsewhere(
   return `${view.nodeName(record.nodeId)} cannot create it: ${status.reason}`;
 }
 
-/** Whether the task has a pinned volume or writes to a folder of its host. */
+/** Whether the task has a pinned volume (one whose data is on a specific node) or writes to a folder of its host. */
 function hasLocalData(view: ClusterView, { record, template }: EvaluatedTask): boolean {
   const writesToHost = template?.container.mounts.some((mount) => mount.kind === "bind" && !mount.readOnly) === true;
   return writesToHost || view.usage.pinsOf(record.volumes).length > 0;

@@ -71,6 +71,7 @@ export function describeStep(step: Step, state: State): string {
   }
 }
 
+/** Works only for nouns whose plural ends in "es", such as "address". */
 function pluralize(number: number, noun: string): string {
   return number === 1 ? `1 ${noun}` : `${number} ${noun}es`;
 }

@@ -1,4 +1,5 @@
-// Decides which task to keep when a slot has several: after a node came back, during a move, or during an update. Pure.
+// Decides which task to keep when a slot (one replica of a service) has several. That happens after a node came back,
+// during a move, or during an update. Pure.
 
 import type { ClusterView } from "./cluster-view.ts";
 import { drainUntilMs, isDrainDeadlinePassed, reasonToMove, requestedMove } from "./moves.ts";
@@ -43,8 +44,9 @@ function isStablyHealthy(view: ClusterView, { record, status, isHealthy }: Evalu
 
 /**
  * Stops the surplus tasks of a slot. A working task of the current version is kept. If a task must move, it is stopped
- * once its replacement works. Among equal tasks the original is kept. `versionForMove` returns the version for the
- * replacement of a moving task. While a rollout is paused, that is an older version.
+ * once its replacement works. If the tasks are all current or all outdated, the original is preferred to its
+ * replacement. `versionForMove` returns the version for the replacement of a moving task. While a rollout is paused,
+ * that is an older version.
  */
 export function resolveDuplicates(
   builder: PlanBuilder,
@@ -75,13 +77,13 @@ export function resolveDuplicates(
     builder.stopGracefully(winner, reasonToMove(view, winner) ?? "the previous task works");
     return;
   }
-  const equalTasks =
+  const rivalTasks =
     currentTasks.length > 1 ? currentTasks : remainingTasks.filter((task) => !currentTasks.includes(task));
-  const [pair] = replacementPairs(equalTasks);
+  const [pair] = replacementPairs(rivalTasks);
   if (pair !== undefined) {
     if (isRequestedMove(snapshot, pair)) resolveRequestedMove(builder, pair);
     else resolveAfterNodeReturn(builder, pair);
-  } else if (equalTasks.length > 1) keepOldestHealthy(builder, equalTasks);
+  } else if (rivalTasks.length > 1) keepOldestHealthy(builder, rivalTasks);
 }
 
 /**
@@ -123,6 +125,7 @@ function resolveForcedMove(
   { original, replacement }: ReplacementPair,
 ): void {
   const { view } = builder;
+  // The original can keep running while its drain has a deadline, or while its host is shutting down.
   const mayWait = drainUntilMs(view, original) !== undefined || original.isOnLeavingNode;
   const { nodeId, waitReason } = replacement.record;
   const isWaiting = nodeId === undefined && waitReason !== undefined && !builder.isPlacedNow(replacement);
@@ -164,8 +167,8 @@ function resolveAfterNodeReturn(builder: PlanBuilder, { original, replacement }:
     builder.stopGracefully(replacement, `the original is back on ${nodeName}`);
 }
 
-function keepOldestHealthy(builder: PlanBuilder, equalTasks: readonly EvaluatedTask[]): void {
-  const keptTask = equalTasks.find(({ isHealthy }) => isHealthy);
+function keepOldestHealthy(builder: PlanBuilder, rivalTasks: readonly EvaluatedTask[]): void {
+  const keptTask = rivalTasks.find(({ isHealthy }) => isHealthy);
   if (keptTask === undefined) return;
-  for (const task of equalTasks) if (task !== keptTask) builder.stopGracefully(task, "one task too many in its slot");
+  for (const task of rivalTasks) if (task !== keptTask) builder.stopGracefully(task, "one task too many in its slot");
 }

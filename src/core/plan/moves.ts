@@ -67,10 +67,13 @@ function isInTransition(view: ClusterView, { active, terminating }: Slot): boole
   const isWaiting = ({ record }: EvaluatedTask): boolean => record.nodeId === undefined || isOnlyPrepared(record);
   const isStarting = (task: EvaluatedTask): boolean => !isWaiting(task) && !isWorking(task) && !task.hasFailed;
   if (reachableTasks.length === 1) return isStarting(first) || (isWaiting(first) && isStopping);
-  const isTakenOver = reachableTasks.some(
+  const hasWorkingSuccessor = reachableTasks.some(
     (task) => isWorking(task) && isSuccessor(task, reachableTasks) && reasonToMove(view, task) === undefined,
   );
-  return !isTakenOver && reachableTasks.some((task) => isStarting(task) || isPreparedMove(view, task, reachableTasks));
+  return (
+    !hasWorkingSuccessor &&
+    reachableTasks.some((task) => isStarting(task) || isPreparedMove(view, task, reachableTasks))
+  );
 }
 
 /** Whether the task is only prepared, and replaces a task that must leave its node. */
@@ -150,6 +153,7 @@ export function dropStuckMoves(builder: PlanBuilder, world: World): void {
       tasks.some((other) => other.desired === "running" && isCreatedForMove(move, other))
     )
       return true;
+    // Keep the move if its target node does not respond but is not lost yet.
     const isSilent = state.node.has(nodeId) && world.presence.get(nodeId) !== "ready" && !isLost(world, nodeId);
     return isSilent || builder.view.wouldFit(service, task.specVersion, { slot: task.slot, onlyNode: nodeId });
   };
@@ -182,6 +186,7 @@ export function reasonToMove(
   const lockReason = view.volumeLockReason(record);
   if (lockReason !== undefined) return lockReason;
   const { with: partner } = template.placement;
+  // `colocatedTask` returns the task that this one must run next to, or a text that says why there is none.
   const partnerTask = partner === undefined ? undefined : view.colocatedTask(partner, record.slot);
   if (typeof partnerTask === "object" && partnerTask.nodeId !== node.id)
     return `${partner}.${record.slot} is on ${view.nodeName(partnerTask.nodeId)} now`;

@@ -221,6 +221,7 @@ export class PlanBuilder {
     if (conflictingTask !== undefined) return this.view.waitForOther(service, task, conflictingTask);
     const request = placementRequest(service, version, task, avoid);
     const placement = this.view.place(request);
+    // `isSoon` means that nodes which may be eligible are about to connect, so no task is preempted.
     if ("placed" in placement || placement.isSoon === true) return placement;
     const preemption = this.view.planPreemption(request);
     if (preemption === undefined) return placement;

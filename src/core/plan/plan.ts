@@ -144,7 +144,7 @@ function planService(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRunTim
   pruneOrphans(builder, tasks);
   if (stopObsoletePreparedTasks(builder, snapshot) || dropMoves(builder, snapshot)) return;
   if (rollout !== undefined && !isCurrentRollout(snapshot)) {
-    planTakeover(builder, snapshot, rollout);
+    planSupersedingRollout(builder, snapshot, rollout);
     return;
   }
   const slotSets = slotsOf(builder.view, snapshot);
@@ -175,7 +175,7 @@ function fillSlots(
 }
 
 /** Starts the rollout of a newer change that supersedes the current rollout. This happens before any other decision. */
-function planTakeover(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): void {
+function planSupersedingRollout(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): void {
   if (runsBothVersions(rollout)) planSuperseded(builder, snapshot, rollout);
   planRollout(builder, snapshot, [], undefined);
 }
@@ -229,8 +229,8 @@ function stopSurplusTasks(builder: PlanBuilder, snapshot: ServiceSnapshot, { cur
 }
 
 /**
- * Returns how many ended tasks to keep for a serverless function that is scaled down while idle. Those tasks keep their
- * logs readable, and keep the function's code bundle on their nodes for the next request.
+ * Returns how many ended tasks to keep for a serverless function that is scaled down while idle. Keeping them leaves
+ * their logs readable, and leaves the function's code bundle on their nodes for the next request.
  */
 function historyLimitWhileAsleep({ service: { idleReplicas, mode, version }, versionOf }: ServiceSnapshot): number {
   if (idleReplicas === undefined || mode.kind !== "replicated") return 0;

@@ -93,8 +93,9 @@ export function pruneSecrets(builder: PlanBuilder, state: State): void {
 }
 
 /**
- * Quarantines the addresses of ended tasks and records the first routes generation that omits them (the "quarantineAddresses"
- * step). Makes addresses reusable once all nodes have applied that generation (the "freeAddresses" step).
+ * Plans two steps. `quarantineAddresses` quarantines the addresses of ended tasks, and records the first generation
+ * (version) of the routes that omits them. `freeAddresses` makes them reusable once all nodes have applied that
+ * generation.
  */
 export function releaseAddresses(builder: PlanBuilder, world: World): void {
   const { state, routesGeneration } = world;

@@ -1,5 +1,6 @@
-// Keeps one healthy task in each slot: fills empty slots, replaces tasks on lost nodes, and moves tasks that must leave
-// their node. Rollouts are planned separately, after this work is done. Pure.
+// Keeps one healthy task in each slot (the place of one replica of a service). It fills empty slots, replaces tasks on
+// lost nodes, and moves tasks that must leave their node. Rollouts are planned separately, after this work is done.
+// Pure.
 
 import { backoffMs } from "../facts/restarts.ts";
 import {
@@ -215,7 +216,8 @@ export function reasonToWait(
 
 /**
  * Returns the version for a new task that is not created by a rollout. A slot that the rollout has not reached keeps
- * its version, and a failed version gets no new tasks.
+ * its version, and a failed version gets no new tasks. While two versions run side by side, `taskSet` says whether the
+ * new or the old tasks are being planned.
  */
 function versionFor(snapshot: ServiceSnapshot, predecessor: EvaluatedTask | undefined): number {
   const { service, rollout, taskSet, versionOf } = snapshot;
@@ -327,8 +329,8 @@ function planMove(
   const version = versionFor(snapshot, task);
   const wouldFit = (): boolean => view.wouldFit(snapshot.service, version, { slot: slot.slot, insteadOf: task });
   if (task.isOnLeavingNode) {
-    // The host delays its shutdown only briefly. Tasks that can run elsewhere move immediately; the others stop and
-    // start again with the host.
+    // The node's host is shutting down, and waits only briefly. Tasks that can run elsewhere move immediately. The
+    // others stop, and start again with the host.
     if (slot.onlyNode === undefined && wouldFit()) replace(builder, snapshot, slot, task, version, reason);
     return "";
   }

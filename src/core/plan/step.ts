@@ -14,7 +14,7 @@ import { withoutWaitFields, type Wait, waitFields } from "./wait.ts";
 export type Step =
   /** Creates a task, placed or waiting. `volumes` are the per-replica volumes that are created with it. */
   | { readonly kind: "create"; readonly task: Task; readonly reason: string; readonly volumes?: readonly Volume[] }
-  /** Assigns a waiting task to a node. */
+  /** Assigns a waiting task to a node. `generic` holds the IDs of its generic resources, such as GPUs. */
   | {
       readonly kind: "place";
       readonly taskId: TaskId;

@@ -21,7 +21,10 @@ export type RepositoryAccess = {
   /** Used to name the volume's temporary files on the node. Only one write operation per volume runs at a time. */
   readonly volumeId: string;
   readonly location: RepositoryLocation;
-  /** The host name in snapshots. It does not change when the volume moves, so the next backup is still incremental. */
+  /**
+   * The host name that restic records in snapshots. It does not change when the volume moves, so the next backup is
+   * still incremental.
+   */
   readonly label: string;
   /** The environment variables for restic, with Base64 values. */
   readonly secrets: Readonly<Record<string, string>>;

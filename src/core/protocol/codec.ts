@@ -46,6 +46,7 @@ function encodeRoutes({ delta: { put: sections, ...delta }, ...frame }: RoutesFr
   for (const [key, section] of Object.entries(sections)) {
     parts.push(encoder.encode(`${parts.length === 0 ? "" : ","}${JSON.stringify(key)}:`), encodeSection(section));
   }
+  // Cut the closing brace from the frame's JSON and the opening brace from the delta's, to put the sections between.
   const [frameStart, deltaEnd] = [JSON.stringify(frame).slice(0, -1), JSON.stringify(delta).slice(1)];
   return concatBytes([encoder.encode(`${frameStart},"delta":{"put":{`), ...parts, encoder.encode(`},${deltaEnd}}\n`)]);
 }

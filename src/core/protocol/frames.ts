@@ -23,7 +23,8 @@ export const HANDSHAKE_VERSION = 1;
 /** The longest line that either side accepts. It fits the full assignments of a few hundred tasks. */
 export const MAX_FRAME_BYTES = 8 * 1024 * 1024;
 /**
- * The largest section of assignments or routes that is sent. The rest of the frame is reserved for its other fields.
+ * The size limit for one section of the assignments or routes. These documents are divided into sections, each with its
+ * own hash. The rest of the frame is reserved for its other fields.
  */
 export const MAX_SECTION_BYTES = MAX_FRAME_BYTES - 64 * 1024;
 /**
@@ -144,6 +145,7 @@ export type LeaseRenewal = {
   readonly epoch: number;
   readonly nonce: string;
   readonly leaseMs: number;
+  /** The coordinator's wall-clock time. */
   readonly issuerTimeMs: number;
   /**
    * The version of the newest assignments sent so far, if any. An agent renews task leases only if it has this version,

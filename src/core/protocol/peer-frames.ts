@@ -16,8 +16,8 @@ export const PEER_SCOPE = "peer:ready";
 /** The publisher's token must contain `nonce`. */
 export type PeerChallenge = { readonly type: "challenge"; readonly nonce: string };
 /**
- * `token` is a JWT signed with the publisher's own key: iss = its node ID, aud = the receiver's node ID, scope
- * PEER_SCOPE, claim challenge.
+ * `token` is a JWT signed with the publisher's own key. Its claim `iss` is the publisher's node ID, `aud` is the
+ * receiver's node ID, `scope` is `PEER_SCOPE`, and `challenge` is the receiver's nonce.
  */
 export type PeerAuth = { readonly type: "speak"; readonly token: string };
 /** The IDs of all of the publisher's ready tasks. Its other tasks are not ready. */

@@ -43,7 +43,8 @@ export function parseFileError(line: string): FileError | undefined {
   const errno = error?.Err;
   const message = error?.message ?? "";
   const reason = typeof errno === "number" ? (ERRNO_MESSAGES[errno] ?? `error ${errno}`) : rootCauseOf(message);
-  // Ignore scan errors: the scan only estimates the size, and the backup reports unreadable files separately.
+  // Scan errors are harmless, so they count as "vanished". The scan only estimates the size, and the backup reports
+  // unreadable files separately.
   if (during === "scan" || VANISHED_PATTERN.test(reason)) return { path, reason, kind: "vanished" };
   const isUnclear = reason === "" || /changed type, refusing to archive$|readlink .*: invalid argument$/.test(message);
   // restic replaces bytes that are not valid UTF-8, so such a path cannot be looked up.

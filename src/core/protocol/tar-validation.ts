@@ -1,6 +1,6 @@
 // Validates a tar archive while it is streamed. GNU tar reports no error for an archive that is truncated between two
-// files, or that is empty. So this file follows the headers up to the two zero blocks that end an archive. Pure except
-// for its own buffer.
+// files, or that is empty. So this module reads each header until it finds the two zero blocks that end an archive.
+// Pure except for its own buffer.
 
 import { DavitError } from "../model/errors.ts";
 
@@ -106,8 +106,8 @@ function* readEntries(action: string): TarParser<ArchiveContents> {
     const [first = "", ...rest] = path.split("/").filter((part) => part !== "" && part !== ".");
     if (folders.size < 2) folders.add(isFolder || rest.length > 0 ? first : "");
     overrides = {};
-    let hasMap = type === "S" && header[SPARSE_FLAG.inHeader] !== 0;
-    while (hasMap) hasMap = (yield NEXT_BLOCK)[SPARSE_FLAG.inMap] !== 0;
+    let hasMoreSparseBlocks = type === "S" && header[SPARSE_FLAG.inHeader] !== 0;
+    while (hasMoreSparseBlocks) hasMoreSparseBlocks = (yield NEXT_BLOCK)[SPARSE_FLAG.inMap] !== 0;
     // Hard links and folders have no data, whatever size their header states.
     if (type !== "1" && type !== "5") yield { bytes, needsData: false };
   }

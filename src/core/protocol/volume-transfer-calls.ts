@@ -95,7 +95,7 @@ export type TransferOperations = {
     result: null;
   };
   pauseUsers: { request: { readonly volumes: readonly string[]; readonly limitMs: number }; result: Pause };
-  /** Rejects if a container of the volumes is already running. */
+  /** Resumes the paused containers. Rejects if one was running again, because it may have written during the copy. */
   resumeUsers: { request: Pause & { readonly volumes: readonly string[] }; result: null };
   /** Outputs the volume's files as a tar archive. */
   exportArchive: { request: { readonly volume: string }; result: null };

@@ -1,5 +1,5 @@
-// Lists the frame types and fields whose names on the wire differ from their names in the code. Agents of earlier releases
-// use the same frames, so the names on the wire never change. Pure.
+// Lists the frame types and fields whose names on the wire differ from their names in the code. Agents of earlier
+// releases use the same frames, so the names on the wire never change. Pure.
 
 import type { NodeStateReport } from "../model/node-state-report.ts";
 import { createNameTranslator, type SerializedNames } from "../model/serialized-names.ts";

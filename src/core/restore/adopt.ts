@@ -26,6 +26,7 @@ export function adopt(backup: State, reports: NodeReports, context: AdoptionCont
   const draft = new AdoptionDraft(backup, context);
   const routes = agreedRoutes(reports);
   const reportedTasks = foundTasks(backup, reports);
+  /** True if the backup lacks the task, or expects it to run with another template. */
   const isNewer = ({ assignment }: FoundTask): boolean => {
     const backupTask = backup.task.get(assignment.taskId);
     return (
@@ -73,8 +74,8 @@ function tasksEndedSinceBackup(
 }
 
 /**
- * Stops a service from the backup if it has since been removed, and a new service with the same name now runs with
- * volumes. Otherwise both services would write to the same data.
+ * Stops a service from the backup if the user removed it after the backup was made, and a new service with the same
+ * name now runs with volumes. Otherwise both services would write to the same data.
  */
 function stopSupersededServices(draft: AdoptionDraft, backup: State, reportedTasks: readonly FoundTask[]): void {
   const assignments = reportedTasks.map(({ assignment }) => assignment);

@@ -10,6 +10,7 @@ import { applyChanges, copyState, type State } from "../model/world.ts";
 import type { Adoption } from "./adopt.ts";
 import { agreedRoutes, type NodeReports } from "./reports.ts";
 
+/** `adoption` holds the changes that update the backup from the nodes' reports. Returns it with the hold added. */
 export function holdVolumes(backup: State, reports: NodeReports, adoption: Adoption): Adoption {
   const state = copyState(backup);
   applyChanges(state, adoption.changes);

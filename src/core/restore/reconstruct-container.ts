@@ -16,7 +16,7 @@ const PLACEHOLDERS = ["Task.ID", "Task.Name", "Node.Hostname", "Node.ID", "Task.
 
 /**
  * `tasks` are one or more tasks of the same version. `base` is the container specification of another version of the
- * service.
+ * service. Its values are tried first, because they still contain their placeholders.
  */
 export function reconstructContainer(
   tasks: readonly [AssignedTask, ...AssignedTask[]],

@@ -60,9 +60,9 @@ export function reconstructSpec(foundVersion: FoundVersion): ServiceSpec {
   };
 }
 
-function reconstructTemplate({ tasks, nodeIds, base: spec, routes }: FoundVersion): TaskTemplate {
+function reconstructTemplate({ tasks, nodeIds, base: backupSpec, routes }: FoundVersion): TaskTemplate {
   const [{ assignment }] = tasks;
-  const base = spec?.template;
+  const base = backupSpec?.template;
   const { resources, restart, health, settleMs, leaseMs } = assignment;
   const currentNodesConstraint = {
     attribute: "node.id",

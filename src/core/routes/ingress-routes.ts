@@ -1,5 +1,6 @@
 // Builds the ingress proxy's part of the network configuration that is sent to nodes: the HTTP routes of services, the
-// certificates and the ACME challenges. Pure.
+// certificates and the ACME challenges. That configuration is also called "routes". It consists of sections, and each
+// section has a key. Pure.
 
 import type { ServiceId } from "../model/ids.ts";
 import type { Certificate } from "../model/certificate.ts";
@@ -16,7 +17,7 @@ export function ingressSectionKey(serviceId: string): string {
 
 /**
  * Returns the lookup key of a certificate's section. It starts with "secret/", because the section contains a private
- * key. Nodes do not save such sections with the other routes.
+ * key. Nodes do not save such sections with the other sections.
  */
 export function certificateSectionKey(name: string): string {
   return `secret/certificate/${name}`;

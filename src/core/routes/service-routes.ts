@@ -91,7 +91,7 @@ function networksOf(versions: readonly ServiceVersion[]): readonly NetworkAttach
 /**
  * Returns the service's additional DNS names. As in Docker's networks, the container's host name resolves to the
  * service too. Host names with a dot are left out, because they are usually public names and callers expect the public
- * address.
+ * address. `reach.names` holds the additional names from the service's endpoint settings.
  */
 function additionalNames({ reach, template }: ServiceSpec): Pick<ServiceRoutes, "names"> {
   const { hostname = "" } = template.container;

@@ -47,6 +47,7 @@ function taskUsage(state: State, { node, before, after }: ReadingPair): UsageVie
   return tasksIn(state, node.id, after).map(({ task, counters }) => {
     const { id, serviceId } = task;
     const earlierCounters = before.tasks[id]?.containerId === counters.containerId ? before.tasks[id] : undefined;
+    // A container that started between the two readings is compared with zero.
     const metrics = metricsBetween(
       counters.ageMs <= intervalMs ? INITIAL_COUNTERS : earlierCounters,
       counters,

@@ -29,7 +29,7 @@ export function reportedLineages(copies: readonly DataCopy[]): readonly Lineage[
 /**
  * Checks the reported copies for conflicts with a pin that is known to be up to date. A pin without a lineage (list of
  * generations) is new, or was written by davit 0.2.0. The pinned data then counts as current regardless of the
- * histories, because 0.2.0 does not update them. A generation is "known" if the pin's lineage includes it.
+ * histories, because 0.2.0 does not update them.
  */
 export function confirmPin(
   { nodeIds: [nodeId], staleNodeIds = [], lineage }: VolumePin,
@@ -38,19 +38,19 @@ export function confirmPin(
   const current = copies.find((copy) => copy.nodeId === nodeId);
   if (current === undefined) return UNCHANGED;
   if (lineage === undefined) return { kind: "use", nodeId: current.nodeId };
-  const isKnown = ({ generation }: Lineage): boolean => includesGeneration(lineage, generation);
-  const isUnknownToCurrent = (other: Lineage): boolean =>
-    !isKnown(other) && !includesGeneration(current.history?.lineage, other.generation);
+  const isInPinLineage = ({ generation }: Lineage): boolean => includesGeneration(lineage, generation);
+  const isNewToPinAndPinnedCopy = (other: Lineage): boolean =>
+    !isInPinLineage(other) && !includesGeneration(current.history?.lineage, other.generation);
   // Data on the nodes in `staleNodeIds` is no conflict, unless its history proves that it is newer.
   const conflictingCopies = copies.filter((copy) =>
     reportedLineages([copy])
-      .filter(isUnknownToCurrent)
+      .filter(isNewToPinAndPinnedCopy)
       .some((other) => !staleNodeIds.includes(copy.nodeId) || other.supersedes.includes(lineage.generation)),
   );
-  const isRefused = current.history !== undefined && !mayUseData(current.history, lineage);
-  if (isRefused || conflictingCopies.length > 0)
+  const isPinnedCopyUnusable = current.history !== undefined && !mayUseData(current.history, lineage);
+  if (isPinnedCopyUnusable || conflictingCopies.length > 0)
     return { kind: "diverged", nodeIds: [...new Set([current, ...conflictingCopies].map((copy) => copy.nodeId))] };
-  return reportedLineages(copies).every(isKnown) ? UNCHANGED : { kind: "use", nodeId: current.nodeId };
+  return reportedLineages(copies).every(isInPinLineage) ? UNCHANGED : { kind: "use", nodeId: current.nodeId };
 }
 
 /**
@@ -81,13 +81,14 @@ export function findNewest(pin: VolumePin, copies: readonly DataCopy[], busyNode
   if (nodeIds.length > 1) return { kind: "diverged", nodeIds };
   const [nodeId] = nodeIds;
   const chosen = copies.find((copy) => copy.nodeId === nodeId);
-  const isCovered = (head: string): boolean =>
-    head === chosen?.history?.lineage.generation || (isPinCurrent && head === pin.lineage?.generation);
-  const missingGenerations = [...newestGenerations].filter((head) => !isCovered(head));
+  const isOnChosenCopyOrPin = (generation: string): boolean =>
+    generation === chosen?.history?.lineage.generation || (isPinCurrent && generation === pin.lineage?.generation);
+  const missingGenerations = [...newestGenerations].filter((generation) => !isOnChosenCopyOrPin(generation));
   if (missingGenerations.length > 0) return { kind: "missing", nodes: recordedNodesOf(copies, missingGenerations) };
   return chosen === undefined ? UNCHANGED : { kind: "use", nodeId: chosen.nodeId };
 }
 
+/** Returns the names of the nodes that have these generations, according to the histories of superseded copies. */
 function recordedNodesOf(copies: readonly DataCopy[], generations: readonly string[]): readonly string[] {
   const successors = copies.flatMap(({ history }) => history?.supersededBy ?? []);
   const names = successors.flatMap(({ lineage, node }) => (generations.includes(lineage.generation) && node) || []);

@@ -1,7 +1,8 @@
 // Each copy of a volume has a history file on its node, with the copy's role: primary, replica or stale. This file
 // finds the roles that nodes still have to record. After a move, for example, the copy on the source node must become
 // stale. A volume with `isMounted` gets no role, because its data is mounted from somewhere else, for example by a
-// volume driver. Pure.
+// volume driver. A new generation begins whenever a volume's tasks switch to other data, and a `lineage` is a
+// generation and its predecessors. Pure.
 
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { isMountedGlobally } from "../commands/volumes/volume-users.ts";
@@ -30,13 +31,13 @@ function pendingRole(
   volume: Volume,
   nodeId: NodeId,
 ): RoleAssignment | undefined {
-  const stored = inventories.get(nodeId)?.get(volume.name);
+  const copyOnNode = inventories.get(nodeId)?.get(volume.name);
   const { lineage, nodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
-  if (stored === undefined || stored.isMounted === true || lineage === undefined || !hasHistory(volume))
+  if (copyOnNode === undefined || copyOnNode.isMounted === true || lineage === undefined || !hasHistory(volume))
     return undefined;
   const isBusy = volumeHold(state, volume) !== undefined || transferOf(state, volume.id) !== undefined;
   if (isBusy || isMountedGlobally(state, volume)) return undefined;
-  const { history } = stored;
+  const { history } = copyOnNode;
   if (nodeIds.includes(nodeId))
     return history === undefined || isNewGeneration(history, lineage) ? { role: "primary", lineage } : undefined;
   if (!staleNodeIds.includes(nodeId)) return undefined;

@@ -18,6 +18,7 @@ import type { Review } from "./review-volume.ts";
  */
 const PER_REPLICA_NAME = /^(.+)\.([1-9]\d*)$/;
 
+/** Replaced data is kept under a new name, but its history still names the original volume. */
 function isReplacedData({ name, history }: StoredVolume): boolean {
   return history !== undefined && history.volume !== name;
 }
@@ -40,9 +41,10 @@ export function recordUnknownVolumes(review: Review, nodes: readonly Node[]): re
   const created: Volume[] = [];
   for (const stored of nodes.flatMap(({ id }) => [...(inventories.get(id)?.values() ?? [])])) {
     const { name, history, labels, isMounted } = stored;
-    const isOwn = history !== undefined || labels["davit.cluster"] === clusterOf(state).id;
-    const isKnown = volumesByName.has(name) || state.volumeDeletion.has(name) || parseStagingName(name) !== undefined;
-    if (!isOwn || isKnown || isMounted === true || isReplacedData(stored)) continue;
+    const isOfThisCluster = history !== undefined || labels["davit.cluster"] === clusterOf(state).id;
+    const needsNoRecord =
+      volumesByName.has(name) || state.volumeDeletion.has(name) || parseStagingName(name) !== undefined;
+    if (!isOfThisCluster || needsNoRecord || isMounted === true || isReplacedData(stored)) continue;
     // A volume that was created for an image's VOLUME instruction belongs to one task. If it had a record, it would
     // count as unused and could be pruned.
     if (name.startsWith(IMAGE_VOLUME_PREFIX)) continue;
@@ -71,8 +73,8 @@ export function recordReplacedVolumes({ state, inventories, changeSet, nowMs, ne
     if ([...state.volumeTransfer.values()].some(({ to }) => to === nodeId)) continue;
     for (const stored of inventory?.values() ?? []) {
       const { name, history } = stored;
-      const isKnown = volumesByName.has(name) || recordedNames.has(name) || state.volumeDeletion.has(name);
-      if (history === undefined || !isReplacedData(stored) || isKnown) continue;
+      const hasRecord = volumesByName.has(name) || recordedNames.has(name) || state.volumeDeletion.has(name);
+      if (history === undefined || !isReplacedData(stored) || hasRecord) continue;
       recordedNames.add(name);
       const original = volumesByName.get(history.volume) ?? { name: history.volume };
       recordReplacedData(changeSet, original, { id: newId(), name, nodeId, atMs: nowMs });

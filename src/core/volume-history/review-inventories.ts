@@ -21,11 +21,15 @@ export function reviewInventories(
   { nowMs, newId }: Pick<CommandContext, "nowMs" | "newId">,
 ): CommandOutcome<void> {
   const changeSet = new ChangeSet();
+  // `awaitedNodes` is set only after a restore. `formerlyDeadNodeIds` are the nodes that the backup lists as dead. They
+  // may have returned since, so they are awaited too. `uncheckedHosts` have not reported their volumes since the
+  // restore.
   const { awaitedNodes, formerlyDeadNodeIds = [], uncheckedHosts = [], ...cluster } = clusterOf(state);
   const putCluster = (record: Cluster): void => {
     if (!deepEqual(record, clusterOf(state))) changeSet.change({ op: "put", kind: "cluster", record });
   };
   const nodes = [...state.node.values()];
+  // Here, "silent" means that a node has not reported its inventory.
   const silentNodes = nodes.filter(({ id }) => !inventories.has(id));
   const isAfterRestore = awaitedNodes !== undefined;
   const stillAwaited = silentNodes.filter(
@@ -36,12 +40,13 @@ export function reviewInventories(
     return changeSet.finish(undefined);
   }
   const answeredNodes = nodes.filter(({ id }) => inventories.has(id));
-  const remainingHosts: readonly UncheckedHost[] = [
+  const stillUnchecked: readonly UncheckedHost[] = [
     ...uncheckedHosts.filter((host) => !answeredNodes.some((node) => isHost(node, host))),
     ...(isAfterRestore ? silentNodes.map(({ name, address }) => ({ name, host: address.host })) : []),
   ];
-  putCluster({ ...cluster, ...(remainingHosts.length === 0 ? {} : { uncheckedHosts: remainingHosts }) });
-  const unknownNodes = remainingHosts.filter(({ isUnknown }) => isUnknown === true).map(({ name }) => name);
+  putCluster({ ...cluster, ...(stillUnchecked.length === 0 ? {} : { uncheckedHosts: stillUnchecked }) });
+  // `isUnknown` means that the host joined after the backup was made, so it has no node record.
+  const unknownNodes = stillUnchecked.filter(({ isUnknown }) => isUnknown === true).map(({ name }) => name);
   const review: Review = { state, inventories, changeSet, nowMs, newId, unknownNodes };
   for (const replica of state.volumeReplica.values()) if (!isAfterRestore) reviewReplica(review, replica);
   for (const volume of state.volume.values()) if (hasHistory(volume)) reviewVolume(review, volume, isAfterRestore);
@@ -79,6 +84,7 @@ export function lostReplicaVolumes(
  */
 function reviewReplica({ state, inventories, changeSet }: Review, replica: VolumeReplica): void {
   const { id, volumeIds, nodeId, snapshotAtMs, stagedAtMs } = replica;
+  // Skip a replica that has no complete snapshot yet, or whose newer snapshot waits to replace the current one.
   if (snapshotAtMs === undefined || stagedAtMs !== undefined) return;
   const [name] = lostReplicaVolumes(state, replica, (volume) => isAbsent(inventories, nodeId, volume));
   if (name === undefined) return;

@@ -42,16 +42,16 @@ export function reviewVolume(review: Review, volume: Volume, isAfterRestore: boo
   const copies = copiesOf(inventories, volume.name).filter(
     ({ nodeId }) => !deletions.some((deletion) => deletion.nodeId === nodeId),
   );
-  const isPinSuspect = isAfterRestore || pin.conflict?.kind === "missing" || isPlacedOnLeftover(pin, copies);
+  const mayPinBeWrong = isAfterRestore || pin.conflict?.kind === "missing" || isPlacedOnLeftover(pin, copies);
   if (transferOf(state, volume.id) !== undefined || copies.some(({ isMounted }) => isMounted === true)) return;
   const unknownHosts = unknownHostsWithData(state, volume);
   let next = pin;
   if (isMountedGlobally(state, volume)) next = withoutConflict(pin);
   // A host that joined after the backup may have this volume's data. Record that as a conflict, which remains when the
   // host is added again. So the volume stays blocked until the host's data has been compared.
-  else if (!isPinSuspect && unknownHosts.length > 0)
+  else if (!mayPinBeWrong && unknownHosts.length > 0)
     next = applyChoice(review, volume, pin, copies, { kind: "missing", nodes: unknownHosts });
-  else if (isPinSuspect) next = afterRestore(review, volume, pin, copies);
+  else if (mayPinBeWrong) next = afterRestore(review, volume, pin, copies);
   else if (pin.nodeIds.length <= 1) {
     // A conflict between copies stays until a user resolves it.
     const choice = pin.conflict === undefined ? confirmPin(pin, copies) : ({ kind: "unchanged" } as const);
@@ -62,7 +62,7 @@ export function reviewVolume(review: Review, volume: Volume, isAfterRestore: boo
 
 /**
  * Whether a new volume was placed on a node that still has a replica or stale data under the same name. Such data is
- * left behind by `volume rm --keep-data`.
+ * left behind by `volume rm --keep-data`. A volume counts as new if its pin records no earlier data, use or conflict.
  */
 function isPlacedOnLeftover(
   { nodeIds, lineage, createdOnNodeIds, hasReplacedData, conflict }: VolumePin,
@@ -84,6 +84,7 @@ function withoutConflict({ conflict: _conflict, ...pin }: VolumePin): VolumePin 
   return pin;
 }
 
+/** Rebuilds a pin that may be wrong, for example after a restore, by looking for the newest reported copy. */
 function afterRestore(review: Review, volume: Volume, pin: VolumePin, allCopies: readonly DataCopy[]): VolumePin {
   const { state, inventories, unknownNodes } = review;
   const clusterId = clusterOf(state).id;
@@ -111,6 +112,7 @@ function afterRestore(review: Review, volume: Volume, pin: VolumePin, allCopies:
   return withReportedCopies(review, volume, withoutConflict(next), copies);
 }
 
+/** Returns the nodes on which a task is running with the volume. */
 function busyNodesOf({ task, taskStatus }: State, { name }: Volume): readonly NodeId[] {
   return [...task.values()].flatMap(({ id, nodeId, desired, volumes }) =>
     nodeId !== undefined && desired === "running" && volumes.includes(name) && taskStatus.get(id)?.state === "running"
@@ -176,8 +178,8 @@ function relocateReplica(
     return;
   }
   const recorded = copies.find(({ nodeId }) => nodeId === record.nodeId)?.history;
-  const isUsedOtherwise = record.nodeId === primaryNodeId || (recorded !== undefined && recorded.role !== "replica");
-  if (isUsedOtherwise || !inventories.has(record.nodeId)) changeSet.change({ op: "delete", kind: "volumeReplica", id });
+  const hasOtherRole = record.nodeId === primaryNodeId || (recorded !== undefined && recorded.role !== "replica");
+  if (hasOtherRole || !inventories.has(record.nodeId)) changeSet.change({ op: "delete", kind: "volumeReplica", id });
 }
 
 /**

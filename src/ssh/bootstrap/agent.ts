@@ -43,17 +43,17 @@ export async function ensureBinary(
   shell: HostCommands,
   installedSha256: string,
   { sha256, pack }: PackableBinary,
-  { reportProgress: note, nowMs }: UploadReporter,
+  { reportProgress, nowMs }: UploadReporter,
 ): Promise<StepOutcome<boolean>> {
   if (installedSha256 === sha256)
     return { value: false, message: `the agent is current (${sha256.slice(0, 12)})`, skipped: true };
-  note("compress the agent, once for all hosts");
+  reportProgress("compress the agent, once for all hosts");
   const gz = await pack();
   const startMs = nowMs();
   let lastProgressAtMs = startMs;
   const formatSpeed = (bytes: number): string =>
     `${formatMegabytes((bytes * 1_000) / Math.max(1, nowMs() - startMs))}/s`;
-  note(`upload the agent: ${formatMegabytes(gz.length)}`);
+  reportProgress(`upload the agent: ${formatMegabytes(gz.length)}`);
   await uploadBinary(
     shell,
     AGENT_BINARY,
@@ -62,7 +62,9 @@ export async function ensureBinary(
       onSent: (bytes) => {
         if (nowMs() - lastProgressAtMs < PROGRESS_INTERVAL_MS) return;
         lastProgressAtMs = nowMs();
-        note(`upload the agent: ${(bytes / 1e6).toFixed(1)} of ${formatMegabytes(gz.length)}, ${formatSpeed(bytes)}`);
+        reportProgress(
+          `upload the agent: ${(bytes / 1e6).toFixed(1)} of ${formatMegabytes(gz.length)}, ${formatSpeed(bytes)}`,
+        );
       },
     },
   );
@@ -159,6 +161,7 @@ function describeChanged(paths: readonly string[]): string {
   return `wrote ${paths.length === 1 ? "1 file" : `${paths.length} files`} in ${[...folders].join(", ")}`;
 }
 
+/** Formats files as the input of write-files.sh. Each line has the path, the octal mode and the base64 content. */
 export function toScriptInput(files: readonly HostFile[]): string {
   return files
     .map(({ path, mode, content }) => `${path} ${mode.toString(8)} ${Buffer.from(content).toString("base64")}\n`)

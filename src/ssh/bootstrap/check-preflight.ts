@@ -14,12 +14,9 @@ type Check = (facts: HostFacts, context: PreflightContext) => readonly Finding[]
 const MIB = 1024 * 1024;
 /** Space for the agent's state and logs. Images are not included: Docker reports a full disk itself. */
 const MIN_STATE_BYTES = 512 * MIB;
-/**
- * The free space that is needed in `/usr`. The first constant is for the agent binary, which needs 110 MiB, and twice
- * that during an upgrade. The second is added if Docker must be installed: `docker.io` with `containerd` and `runc`
- * needs about 300 MiB.
- */
+/** The free space in `/usr` for the agent binary. It needs 110 MiB, and twice that during an upgrade. */
 const MIN_PROGRAM_BYTES = 300 * MIB;
+/** The extra space in `/usr` if Docker must be installed. `docker.io`, `containerd` and `runc` need about 300 MiB. */
 const ENGINE_PROGRAM_BYTES = 350 * MIB;
 /** The minimum memory. Machines sold as "512 MB" report about 460 MiB. */
 const MIN_MEMORY_BYTES = 440 * MIB;
@@ -37,8 +34,8 @@ export function checkPreflight(facts: HostFacts, context: PreflightContext): rea
 }
 
 const CHECKS: readonly Check[] = [
-  checkSystem,
-  checkMachine,
+  checkOperatingSystem,
+  checkArchitecture,
   checkProcessor,
   checkSelinux,
   checkSystemd,
@@ -68,7 +65,7 @@ function warning(where: string, message: string, hint: string): readonly Finding
   return [{ where, isBlocking: false, message, hint }];
 }
 
-function checkSystem(facts: HostFacts): readonly Finding[] {
+function checkOperatingSystem(facts: HostFacts): readonly Finding[] {
   const { id, version, name } = facts.os;
   const major = Number.parseInt(version, 10);
   const supported: Readonly<Record<string, boolean>> = {
@@ -84,7 +81,7 @@ function checkSystem(facts: HostFacts): readonly Finding[] {
   return blocker("operating system", reason, supported[id] === false ? `upgrade it: ${supportedList}` : supportedList);
 }
 
-function checkMachine(facts: HostFacts): readonly Finding[] {
+function checkArchitecture(facts: HostFacts): readonly Finding[] {
   if (architectureOf(facts.machine) !== undefined) return [];
   return blocker("architecture", `${facts.machine} is not supported`, "use a 64-bit host: x86_64 or aarch64");
 }
@@ -184,6 +181,7 @@ function formatMib(bytes: number): string {
 
 function checkClock(facts: HostFacts, context: PreflightContext): readonly Finding[] {
   const skewMs = facts.wallMs - context.wallMs;
+  // Subtract the margins of error of the measurement. The real skew is at least this large.
   const minSkewMs = Math.abs(skewMs) - context.wallErrorMs - CLOCK_ERROR_MS;
   if (!(minSkewMs > WARN_SKEW_MS)) return [];
   const message = `its clock is ${(Math.abs(skewMs) / 1000).toFixed(0)} s ${skewMs > 0 ? "ahead of" : "behind"} the coordinator's`;

@@ -27,6 +27,7 @@ export type HostFacts = {
   /** The flags of an x86 processor in /proc/cpuinfo. Empty for other processors. */
   readonly cpuFlags: readonly string[];
   readonly kernel: string;
+  /** The name of process 1. */
   readonly init: string;
   readonly hasSystemd: boolean;
   readonly features: Readonly<Record<string, FeatureSupport>>;
@@ -41,11 +42,12 @@ export type HostFacts = {
   /** The source address of the host's default route. Empty if it has none. */
   readonly ownAddress: string;
   readonly packageManager: "apt" | "dnf" | undefined;
+  /** The output of `dpkg --audit`, which lists partly installed packages. */
   readonly dpkgAudit: string;
   readonly dpkgLockHolder: string;
   /** The Docker packages that the configured repositories offer. */
   readonly availablePackages: readonly string[];
-  /** `apiVersion` is set only if the daemon responded. */
+  /** `apiVersion` is set only if the daemon responded. `byDavit` is true if davit installed Docker. */
   readonly docker: {
     readonly installed: boolean;
     readonly active: boolean;
@@ -60,6 +62,7 @@ export type HostFacts = {
   readonly firewalls: readonly string[];
   /** The effective sshd settings for the user `davit`, by lower-case name. Empty if they could not be read. */
   readonly sshd: Readonly<Record<string, readonly string[]>>;
+  /** The groups of the user `davit`. */
   readonly userGroups: readonly string[];
   /**
    * `enabled`: AppArmor is enabled in the kernel. `parser`: its parser is installed. Docker needs the parser if

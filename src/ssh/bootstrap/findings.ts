@@ -24,10 +24,8 @@ export type PreflightContext = Membership & {
   readonly host: string;
   /** The SSH address as the user wrote it, for hints. */
   readonly sshAddress: string;
-  /**
-   * The coordinator's wall clock time halfway through the preflight script. `wallErrorMs` is half of the script's
-   * duration, which is the margin of error when clocks are compared.
-   */
+  /** The coordinator's wall clock time halfway through the preflight script. */
   readonly wallMs: number;
+  /** The margin of error when clocks are compared. It is half of the script's duration. */
   readonly wallErrorMs: number;
 };

@@ -8,6 +8,7 @@ import type { StepRunner } from "./steps.ts";
 import { scriptArgv } from "../script.ts";
 import authorizeKeyScript from "../scripts/authorize-jump-key.sh" with { type: "text" };
 
+/** A jump host, with the host key that later connections expect. */
 export type PinnedHop = SshTarget & { readonly hostKey: string };
 
 /**

@@ -87,7 +87,9 @@ export type JoinOutcome = {
   readonly volumes: ReadonlyMap<string, boolean>;
 };
 
-/** How long to wait for the agent's challenge frame. The unit has already reported that it is ready. */
+/**
+ * How long to wait for the agent's first frame (the challenge). Its systemd unit has already reported that it is ready.
+ */
 const CHALLENGE_TIMEOUT_MS = 15_000;
 
 /** Sets up a host as a node. Rejects with a DavitError: `ssh_failed`, `preflight_failed` or `bootstrap_failed`. */
@@ -197,6 +199,7 @@ function preflightStep(
       wallNowMs: input.wallNowMs,
       cleanUp: (currentFacts) =>
         steps.run("leftovers", "remove the leftovers of an earlier installation", async () => {
+          // `originalOf` returns the name of the node that this host seems to be a clone of.
           if (originalOf(currentFacts, membership) !== undefined) await confirmClone(input, currentFacts);
           return await removeLeftovers(root.shell, currentFacts, membership);
         }),

@@ -76,6 +76,7 @@ export async function removeLeftovers(
   const original = originalOf(facts, membership);
   const keepsNodeFile =
     original === undefined && parseNodeFile(facts.installed.node)?.clusterId === membership.clusterId;
+  // With "own", the script keeps node.json, so that a repeated join still finds the previous node ID.
   const argv = scriptArgv("davit-leftovers", REMOVAL_SCRIPT, "keep-volumes", keepsNodeFile ? "own" : "foreign");
   const result = await shell.exec(argv, { root: true, timeoutMs: TIMEOUT_MS });
   const outputLines = [...result.stdout.trim().split("\n"), ...result.stderr.trim().split("\n")].filter(

@@ -9,7 +9,7 @@ export type NodeFile = {
   readonly formerId?: string;
 };
 
-/** Returns undefined if the file is missing, truncated or invalid. */
+/** Returns undefined if the text is empty, truncated or invalid. */
 export function parseNodeFile(text: string): NodeFile | undefined {
   try {
     const value: unknown = JSON.parse(text);

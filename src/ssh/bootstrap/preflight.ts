@@ -48,7 +48,7 @@ export async function preflight(input: PreflightInput): Promise<PreflightResult>
   const blockers = findings.filter((finding) => finding.isBlocking);
   const details = [
     ...rootErrors.map(({ kind, message, hint = "" }) => ({ where: "root", message, hint, ...(kind && { kind }) })),
-    ...blockers.map(({ isBlocking: _stops, ...detail }) => detail),
+    ...blockers.map(({ isBlocking: _isBlocking, ...detail }) => detail),
   ];
   if (details.length === 0) return { facts, warnings: findings, formerId };
   const count = details.length === 1 ? "" : `${details.length} problems: `;

@@ -56,6 +56,7 @@ export type RootShell = {
 export async function openRootShell(connection: Connection, sudoPassword: string | undefined): Promise<RootShell> {
   const root = await findRootAccess(connection, sudoPassword);
   const options = {
+    // Without root access, "is-root" makes the shell run commands as the login user, without sudo.
     rootAccess: root.access ?? "is-root",
     ...(sudoPassword === undefined ? {} : { sudoPassword }),
   } as const;

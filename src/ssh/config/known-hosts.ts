@@ -79,8 +79,9 @@ export function verifyHostKey(entries: readonly KnownHost[], address: SshAddress
   if (trusted.length === 0) {
     // Like ssh, also accept a key from an entry that names the host without a port. If that entry has a different key,
     // the result is `unknown`, not `changed`.
-    const isKnown = address.port !== DEFAULT_PORT && verifyHostKey(entries, withoutPort(address), key).kind === "known";
-    return { kind: isKnown ? "known" : "unknown" };
+    const isKnownWithoutPort =
+      address.port !== DEFAULT_PORT && verifyHostKey(entries, withoutPort(address), key).kind === "known";
+    return { kind: isKnownWithoutPort ? "known" : "unknown" };
   }
   return { kind: "changed", expected: trusted.map((entry) => entry.key) };
 }

@@ -99,12 +99,12 @@ export function resolveTarget(text: string, options: ResolveOptions): ResolvedTa
 function readConfig(options: ResolveOptions, home: string): readonly ConfigLine[] {
   if (options.configFile !== undefined) return parseConfigLines(readOrThrow(options.configFile), options.configFile);
   return [join(home, ".ssh/config"), "/etc/ssh/ssh_config"].flatMap((file) =>
-    existsSync(file) ? resetHost(parseConfigLines(readOrThrow(file), file), file) : [],
+    existsSync(file) ? prependWildcardHost(parseConfigLines(readOrThrow(file), file), file) : [],
   );
 }
 
 /** Prepends `Host *`, so that the last Host block of the previous file does not extend into the next file. */
-function resetHost(lines: readonly ConfigLine[], file: string): readonly ConfigLine[] {
+function prependWildcardHost(lines: readonly ConfigLine[], file: string): readonly ConfigLine[] {
   return [{ keyword: "host", values: ["*"], file, line: 0 }, ...lines];
 }
 
@@ -214,7 +214,10 @@ function isSecurityKey(text: string): boolean {
   return /^\s*sk-/.test(text) || /sk-[\w-]+@openssh\.com/.test(bodyOf(text)?.toString("latin1") ?? "");
 }
 
-/** A PEM key has an ENCRYPTED header. The OpenSSH format names its cipher at the start (PROTOCOL.key). */
+/**
+ * Whether a private key is encrypted. An encrypted PEM key has an ENCRYPTED header. A key in the OpenSSH format names
+ * its cipher at the start (see PROTOCOL.key in the OpenSSH sources).
+ */
 export function isEncrypted(text: string): boolean {
   if (text.includes("ENCRYPTED")) return true;
   const bytes = bodyOf(text);

@@ -78,9 +78,9 @@ async function findContainerdSocket(dockerSocketPath: string): Promise<string | 
   if (!/^\d+$/.test(pid.trim())) return undefined;
   const commandLine = await readOrEmpty(`/proc/${pid.trim()}/cmdline`);
   const [program = "", ...words] = commandLine.replaceAll("\0--containerd=", "\0--containerd\0").split("\0");
-  const option = words.lastIndexOf("--containerd");
-  if (basename(program) !== "dockerd" || option === -1) return undefined;
-  const socketPath = (words[option + 1] ?? "").replace(/^unix:\/\//, "");
+  const optionIndex = words.lastIndexOf("--containerd");
+  if (basename(program) !== "dockerd" || optionIndex === -1) return undefined;
+  const socketPath = (words[optionIndex + 1] ?? "").replace(/^unix:\/\//, "");
   // A Docker in its own mount namespace may have a socket that the agent cannot see.
   const isHidden = !existsSync(socketPath) && existsSync(`/proc/${pid.trim()}/root${socketPath}`);
   return isAbsolute(socketPath) && !isHidden ? socketPath : undefined;

@@ -48,7 +48,7 @@ export function renderCreateBody(request: ContainerRequest, configs: ConfigPaths
     StopTimeout: Math.ceil(container.stopGraceMs / 1_000),
     // Disable the image's health check unless the task uses it. Otherwise it would run in addition to the agent's
     // probes.
-    Healthcheck: task.health.probe.kind === "image" ? imageCheck(task) : { Test: ["NONE"] },
+    Healthcheck: task.health.probe.kind === "image" ? healthOverrides(task) : { Test: ["NONE"] },
     ExposedPorts: Object.fromEntries(task.hostPorts.map((port) => [`${port.target}/${port.protocol}`, {}])),
     HostConfig: hostConfig(request, configs),
     NetworkingConfig: container.networkMode === undefined ? networking : undefined,
@@ -164,7 +164,7 @@ const NANOS_PER_MS = 1e6;
  * Returns the overrides for the image's health check. Because `Test` is omitted, Docker takes all other values from the
  * image.
  */
-function imageCheck({
+function healthOverrides({
   health,
   imageCheck: overridden = [],
 }: TaskAssignment): Readonly<Record<string, unknown>> | undefined {

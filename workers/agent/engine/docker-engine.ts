@@ -55,7 +55,7 @@ const START_TIMEOUT_MS = 120_000;
 /** Extra time after the grace period for Docker to report that the container has stopped. */
 const STOP_MARGIN_MS = 15_000;
 /** Timeout for a stop if the caller gives no grace period. Docker then uses the container's own grace period. */
-const UNKNOWN_STOP_TIMEOUT_MS = 660_000;
+const FALLBACK_STOP_TIMEOUT_MS = 660_000;
 /** A pull is aborted if it reports no progress for this long. */
 const PULL_IDLE_TIMEOUT_MS = 120_000;
 
@@ -147,7 +147,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
 
   async stopContainer(id: string, graceMs?: number): Promise<void> {
     const query: Record<string, string> = graceMs === undefined ? {} : { t: String(Math.ceil(graceMs / 1_000)) };
-    const timeoutMs = graceMs === undefined ? UNKNOWN_STOP_TIMEOUT_MS : graceMs + STOP_MARGIN_MS;
+    const timeoutMs = graceMs === undefined ? FALLBACK_STOP_TIMEOUT_MS : graceMs + STOP_MARGIN_MS;
     await ignoreNotFound(this.#post(`/containers/${id}/stop`, query, timeoutMs, "stop container"));
   }
 

@@ -66,6 +66,7 @@ export class FunctionEngine extends DockerEngine {
 
   override async createContainer(request: ContainerRequest, configs: ConfigPaths): Promise<string> {
     const { task } = request;
+    // If SELinux confines containers, the files that they mount need SELinux labels.
     if (confinesContainers()) await labelForContainers(this.#run, configs);
     if (!isFunction(task.container)) return await super.createContainer(request, configs);
     if (confinesContainers()) await labelAsProgram(this.#run, this.#binary);

@@ -37,6 +37,7 @@ export async function runFunction([bundleFolder = ".", ...command]: readonly str
   try {
     folder = unpackBundle(bundleFolder);
     process.chdir(folder);
+    // `dueAtMs` is the scheduled time of a run. Without it, the function serves requests.
     if (runtimeVariable("dueAtMs") === undefined) return await serve(folder, report, stopped);
     return await Promise.race([runScheduled(folder, report), stopped.then(() => SIGTERM_EXIT_CODE)]);
   } catch (error) {
@@ -69,7 +70,7 @@ async function serve(folder: string, report: Report, stopped: Promise<void>): Pr
   const port = Number(localPort ?? FUNCTION_PORT);
   // exit if the parent process, `davit function dev`, is killed
   if (localPort !== undefined) process.once("disconnect", () => process.exit(0));
-  const vitals = Vitals.startWatchdog({ port, timeoutMs, loadWithinMs: LOAD_TIMEOUT_MS });
+  const watchdog = Vitals.startWatchdog({ port, timeoutMs, loadWithinMs: LOAD_TIMEOUT_MS });
   const handlers = await loadHandlers(folder);
   const hasSchedule = runtimeVariable("hasSchedule") !== undefined;
   if (!checkHandlers(handlers, hasSchedule, report)) return 1;
@@ -97,10 +98,10 @@ async function serve(folder: string, report: Report, stopped: Promise<void>): Pr
     // Only clients close idle connections. If the server closed one, it could lose a request that is in transit.
     idleTimeout: 0,
     websocket: handlers.websocket ?? { message: () => undefined },
-    fetch: (request) => vitals.trackRequest(server.requestIP(request), () => handle(request, env)),
+    fetch: (request) => watchdog.trackRequest(server.requestIP(request), () => handle(request, env)),
   });
   const env = createFetchEnv(server);
-  vitals.startHeartbeat(timeoutMs);
+  watchdog.startHeartbeat(timeoutMs);
   process.send?.(server.port);
   await stopped;
   await server.stop();

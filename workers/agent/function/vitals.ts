@@ -1,6 +1,7 @@
 // Manages the memory that a serverless function's thread shares with its watchdog thread: a heartbeat counter, and the
 // clients that wait for a response. Messages would not work, because a thread in an endless loop cannot send any.
 
+/** `loadWithinMs` is the time limit for the function's top-level code. */
 export type WatchdogLimits = { readonly port: number; readonly timeoutMs: number; readonly loadWithinMs: number };
 export type WatchdogInput = WatchdogLimits & { readonly memory: SharedArrayBuffer };
 export type Caller = { readonly address: string; readonly port: number };

@@ -12,6 +12,7 @@ const CHECK_INTERVAL_MS = 10;
 const LIMIT_FILES = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
 
 async function runWatchdog(input: WatchdogInput): Promise<void> {
+  // The function's thread reports its heartbeats and waiting clients through this shared memory.
   const vitals = new Vitals(input.memory);
   const killReason = waitForKillReason(vitals, input);
   writeSync(2, `davit: ${killReason.line}\n`);
@@ -32,7 +33,7 @@ function waitForKillReason(vitals: Vitals, input: WatchdogInput): KillReason {
     vitals.awaitRequest(intervalMs);
     Bun.sleepSync(CHECK_INTERVAL_MS);
     const { heartbeats } = vitals;
-    // cap the increment, so that time in which the whole container was paused does not count
+    // The increment is capped, so that a pause of the whole container does not count as unresponsive time.
     unresponsiveMs =
       heartbeats === lastHeartbeats
         ? unresponsiveMs + Math.min(performance.now() - startMs, intervalMs + CHECK_INTERVAL_MS)

@@ -60,6 +60,7 @@ export class ConditionMonitor {
     this.#timer?.cancel();
   }
 
+  /** `baseFailure` is the reason why the node's basic network setup failed. */
   #check(): ConditionFacts {
     const { readResources, network, unreachablePeers } = this.#context;
     const resources = readResources();

@@ -89,8 +89,9 @@ function readTableHead(path: string): string {
 }
 
 /**
- * Returns the sorted listening ports in the planner's format ("tcp/22"). Omits loopback-only ports and `ownPorts`,
- * which are the host ports of davit's own containers ("8080/tcp").
+ * Returns the sorted listening ports in the planner's format, which has the protocol first ("tcp/22"). Omits
+ * loopback-only ports and `ownPorts`. `ownPorts` are the host ports of davit's own containers, with the protocol last
+ * ("8080/tcp").
  */
 export function listeningPorts(ownPorts: ReadonlySet<string>, sockets: readonly ListeningSocket[]): readonly string[] {
   const ports = new Set(sockets.filter((listener) => !isLoopback(listener.address)).map((listener) => listener.port));

@@ -66,7 +66,7 @@ function fileSystemUsage(path: string): readonly FileSystemUsage[] {
   }
 }
 
-/** The kernel makes a file system read-only after disk errors. */
+/** Whether the path is on a read-only file system. The kernel makes a file system read-only after disk errors. */
 function isReadOnly(path: string): boolean {
   try {
     accessSync(path, constants.W_OK);

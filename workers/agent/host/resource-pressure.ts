@@ -27,21 +27,21 @@ const MIN_MEMORY_BYTES = 100 * 1024 ** 2;
 const RECOVERY_FACTOR = 1.5;
 
 /** A total of 0 means that there is no limit, as with inodes on Btrfs. */
-function isLow({ free, total }: Capacity, minimum: number, isActive: boolean): boolean {
-  return free < Math.min(total * LOW_FRACTION, minimum) * (isActive ? RECOVERY_FACTOR : 1);
+function isLow({ free, total }: Capacity, minimum: number, wasLow: boolean): boolean {
+  return free < Math.min(total * LOW_FRACTION, minimum) * (wasLow ? RECOVERY_FACTOR : 1);
 }
 
-/** Returns the reason for the condition `disk`, if any. `isActive` says whether the node has that condition now. */
-export function diskPressure({ fileSystems }: HostResources, isActive: boolean): string | undefined {
+/** Returns the reason for the condition `disk`, if any. `wasLow` says whether the node already has that condition. */
+export function diskPressure({ fileSystems }: HostResources, wasLow: boolean): string | undefined {
   for (const { path, bytes, inodes, isReadOnly } of fileSystems) {
     if (isReadOnly === true) return `the disk of ${path} ${READ_ONLY_SUFFIX}`;
-    if (isLow(bytes, MIN_DISK_BYTES, isActive)) return `the disk of ${path} has little or no space left`;
-    if (isLow(inodes, MIN_INODES, isActive)) return `the disk of ${path} has few or no inodes left`;
+    if (isLow(bytes, MIN_DISK_BYTES, wasLow)) return `the disk of ${path} has little or no space left`;
+    if (isLow(inodes, MIN_INODES, wasLow)) return `the disk of ${path} has few or no inodes left`;
   }
   return undefined;
 }
 
 /** Returns the reason for the condition `memory`, if any. */
-export function memoryPressure({ memoryBytes }: HostResources, isActive: boolean): string | undefined {
-  return isLow(memoryBytes, MIN_MEMORY_BYTES, isActive) ? "the host has almost no memory available" : undefined;
+export function memoryPressure({ memoryBytes }: HostResources, wasLow: boolean): string | undefined {
+  return isLow(memoryBytes, MIN_MEMORY_BYTES, wasLow) ? "the host has almost no memory available" : undefined;
 }

@@ -21,7 +21,10 @@ type CreateImagesInput = Pick<PeerImagesInput, "signer" | "verifierOf" | "folder
   readonly engine: ContainerEngine & ImageArchives;
 };
 
-/** The coordinator counts as connected while the node's lease is valid (`lease.isHeld`). */
+/**
+ * Creates the node's image handling. The coordinator counts as connected while the node's lease is valid
+ * (`lease.isHeld`).
+ */
 export function createImages(core: AgentCore, input: CreateImagesInput): NodeImages {
   const { clock, log, nodeId } = core;
   const nodes = (): readonly MeshNode[] =>

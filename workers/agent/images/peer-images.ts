@@ -53,7 +53,7 @@ export class PeerImages {
     this.#input = input;
   }
 
-  /** Starts listening, unless it already does. Throws while the node has no mesh address. */
+  /** Starts listening. Does nothing if the server is already running. Throws while the node has no mesh address. */
   listen(): void {
     const { nodes, nodeId, port } = this.#input;
     const hostname = nodes().find((node) => node.nodeId === nodeId)?.meshAddress;

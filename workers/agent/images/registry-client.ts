@@ -27,7 +27,7 @@ const MANIFEST_TYPES = [
   "application/vnd.docker.distribution.manifest.v2+json",
 ].join(", ");
 
-/** The user's login is never sent to a mirror, because it is meant for Docker Hub. */
+/** A registry or mirror to ask. The user's login is never sent to a mirror, because it is meant for Docker Hub. */
 type Endpoint = { readonly url: string; readonly isInsecure: boolean; readonly isMirror: boolean };
 type Send = (url: URL, method: "HEAD" | "GET", headers: Record<string, string>) => Promise<Response>;
 

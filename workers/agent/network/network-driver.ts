@@ -49,6 +49,7 @@ class NetworkDriver {
   #retryMs = FIRST_RETRY_MS;
   #appliedVersion: DocumentVersion | undefined;
   #readyTasks: ReadonlySet<TaskId> = new Set();
+  /** For each controller that has a problem of any severity, the reason. */
   readonly #problems = new Map<string, string>();
   /** For each controller that failed completely in its last run, the reason. */
   readonly #failures = new Map<string, string | undefined>();
@@ -74,6 +75,7 @@ class NetworkDriver {
     return problems.length === 0 ? undefined : problems.map(([name, reason]) => `${name}: ${reason}`).join("; ");
   }
 
+  /** The reason why a controller does not work at all, if there is such a controller. */
   get failure(): string | undefined {
     return [...this.#failures.values()].find((reason) => reason !== undefined);
   }

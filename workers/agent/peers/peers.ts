@@ -216,6 +216,7 @@ export class Peers {
   #notifyIfChanged(): void {
     if (this.#isStopped) return;
     const previousOverrides = this.#overriddenTasks;
+    // The routes may be unchanged here. This call only recomputes `#overriddenTasks`.
     this.routesChanged();
     if (this.#overriddenTasks !== previousOverrides) this.#context.onChange();
   }

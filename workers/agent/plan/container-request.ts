@@ -35,7 +35,10 @@ export function containerRequest(input: PlanInput, assignment: TaskAssignment, a
   };
 }
 
-/** `<service>.<slot or node>.<task id's first 8>.<attempt>` */
+/**
+ * Returns `<service>.<slot>.<first 8 characters of the task ID>.<attempt>`. The slot is the replica's number. A task of
+ * a global service has slot 0, and its name has the node's name instead.
+ */
 export function containerName(assignment: TaskAssignment, nodeName: string, attempt: number): string {
   return `${assignment.serviceName}.${assignment.slot === 0 ? nodeName : assignment.slot}.${assignment.taskId.slice(0, 8)}.${attempt}`;
 }

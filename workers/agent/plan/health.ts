@@ -118,9 +118,10 @@ function healthFromListening(
   const verdict = verdicts.get(id);
   if (verdict !== undefined)
     return verdict.answer === "" ? { kind: "healthy" } : { kind: "healthy", warning: verdict.answer };
-  // After an agent restart, a task that was already ready is probed again. It needs no wait reason.
+  // After an agent restart, a task that was already ready is probed again. No reason is reported for that wait.
   if (run.status.healthy === true) return { kind: "pending" };
-  const limit = probe.called.length === 0 ? `, for up to ${PARTIAL_LISTEN_GRACE_MS / 1_000} s` : "";
+  const { called: publishedOrRoutedPorts } = probe;
+  const limit = publishedOrRoutedPorts.length === 0 ? `, for up to ${PARTIAL_LISTEN_GRACE_MS / 1_000} s` : "";
   return { kind: "pending", reason: `waits until it listens on ${formatPorts(awaitedPorts(probe))}${limit}` };
 }
 

@@ -15,16 +15,17 @@ import { attemptOf, type PlanInput, type ObservedContainer, type TaskRun } from 
  */
 export function initialRun(input: PlanInput, taskId: TaskId, containers: readonly ObservedContainer[]): TaskRun {
   const newestContainer = containers.toSorted((a, b) => attemptOf(b) - attemptOf(a))[0];
-  const knownStatus = input.knownStatusOf(taskId);
+  const coordinatorStatus = input.knownStatusOf(taskId);
   const newRun = firstRun(taskId, input.bootId, input.nowMs);
-  const isCoveredByKnownStatus = (attempt: number): boolean =>
-    knownStatus !== undefined &&
-    (attempt < knownStatus.attempt || (attempt === knownStatus.attempt && isEnded(knownStatus.state)));
+  const coordinatorKnowsAttemptEnded = (attempt: number): boolean =>
+    coordinatorStatus !== undefined &&
+    (attempt < coordinatorStatus.attempt ||
+      (attempt === coordinatorStatus.attempt && isEnded(coordinatorStatus.state)));
   if (
-    knownStatus !== undefined &&
-    (newestContainer === undefined || isCoveredByKnownStatus(attemptOf(newestContainer)))
+    coordinatorStatus !== undefined &&
+    (newestContainer === undefined || coordinatorKnowsAttemptEnded(attemptOf(newestContainer)))
   )
-    return fromKnownStatus(knownStatus, newRun, input);
+    return fromCoordinatorStatus(coordinatorStatus, newRun, input);
   if (newestContainer === undefined) return newRun;
   return {
     ...newRun,
@@ -36,7 +37,7 @@ export function initialRun(input: PlanInput, taskId: TaskId, containers: readonl
  * Restores a run record from the coordinator's status. If the attempt has ended, the next one starts now, because the
  * status does not say when it is due. No attempt follows if the status is marked `exhausted`.
  */
-function fromKnownStatus(knownStatus: TaskStatus, newRun: TaskRun, { bootId, nowMs }: PlanInput): TaskRun {
-  const run = { ...newRun, status: knownStatus };
-  return isEnded(knownStatus.state) && !knownStatus.exhausted ? nextAttempt(run, bootId, nowMs) : run;
+function fromCoordinatorStatus(coordinatorStatus: TaskStatus, newRun: TaskRun, { bootId, nowMs }: PlanInput): TaskRun {
+  const run = { ...newRun, status: coordinatorStatus };
+  return isEnded(coordinatorStatus.state) && !coordinatorStatus.exhausted ? nextAttempt(run, bootId, nowMs) : run;
 }

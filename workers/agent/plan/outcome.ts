@@ -52,8 +52,8 @@ export function applyOutcome(
 }
 
 /**
- * Returns the image's state after a failed pull. If the registry is unreachable, an image that is already present is
- * used.
+ * Returns what is known about an image (its `ImageFact`) after a failed pull. If the registry is unreachable, an image
+ * that is already present is used. Returns undefined if Docker itself was unreachable.
  */
 export function imageAfterFailure(
   previousFact: ImageFact | undefined,

@@ -45,12 +45,13 @@ export function planDrain(
   if (nowMs >= endsAtMs || (lastCount !== undefined && lastCount.open === 0 && lastCount.atMs >= firstCountAtMs))
     return { kind: "done" };
   const drainingRun = { ...run, drainSinceMs: sinceMs, status: { ...run.status, reason: drainReason(drainMs) } };
-  const dueAtMs =
+  const nextCountAtMs =
     lastCount === undefined || lastCount.atMs < firstCountAtMs
       ? firstCountAtMs
       : lastCount.atMs + pollIntervalMs(lastCount.atMs - sinceMs);
-  if (dueAtMs > nowMs && dueAtMs <= nowMs + MAX_POLL_INTERVAL_MS)
-    return { kind: "draining", run: drainingRun, operations: [], wakeAtMs: Math.min(dueAtMs, endsAtMs) };
+  // If the next count is due later than the longest interval, the clock was set back. Count at once in that case.
+  if (nextCountAtMs > nowMs && nextCountAtMs <= nowMs + MAX_POLL_INTERVAL_MS)
+    return { kind: "draining", run: drainingRun, operations: [], wakeAtMs: Math.min(nextCountAtMs, endsAtMs) };
   const { taskId, address } = assignment;
   const countOperation: Operation = {
     kind: "countConnections",

@@ -1,6 +1,6 @@
 // Enforces the leases of tasks that must never run on two nodes at once. When a task's lease expires, its container is
-// stopped, even if another operation for the task is in progress. A container is not started without a lease, or
-// shortly before the lease expires. Has no side effects.
+// stopped, even if another operation for the task is in progress. The container is not started if the lease has expired
+// or is about to expire. A lease is a time-limited permission to run, which the coordinator renews. No side effects.
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { stop } from "./task-operations.ts";

@@ -18,8 +18,8 @@ export type OutagePlan = {
 };
 
 /**
- * Plans the status updates and probes. Never ends an attempt, because only Docker has the exit code that shows whether
- * the task failed.
+ * Plans the status updates and probes. Never records a task's run as finished, because only Docker has the exit code
+ * that shows whether the task failed.
  */
 export function planOutage({ tasks, runs, verdicts, liveContainers }: OutageInput): OutagePlan {
   const changedRuns: TaskRun[] = [];
@@ -53,7 +53,8 @@ function applyHealthVerdict(run: TaskRun, verdict: HealthVerdict | undefined): T
 
 /**
  * Records that the task has exited or become unhealthy during the outage. The status field `healthy` is removed rather
- * than set to false, so that a Docker outage does not count as a rollout failure.
+ * than set to false, so that a Docker outage does not count as a rollout failure. If the task has already failed
+ * (`run.failureReason`), `healthy` keeps its value.
  */
 function markDown(run: TaskRun, outage: NonNullable<TaskStatus["outage"]>, reason: string): TaskRun {
   if (run.status.outage === outage) return run;

@@ -205,7 +205,10 @@ function withClusterLabel({ clusterId }: PlanInput, volume: VolumeAssignment): V
 
 type ConfigRef = Pick<ConfigMount, "config" | "name"> & { readonly isSecret?: true };
 
-/** Returns each secret value once, even if several files and variables use it. */
+/**
+ * Returns each secret value once, even if several files and variables use it. Secrets are fetched like configs, so
+ * `config` holds the ID of the value.
+ */
 function secretsOf(container: ContainerSpec): readonly ConfigRef[] {
   const values = new Map(secretUses(container).map(({ secret, value = "" }) => [value, secret]));
   return [...values].map(([config, name]) => ({ config, name, isSecret: true }));
@@ -218,9 +221,9 @@ function configsOf(mount: Mount): readonly ConfigRef[] {
 
 function prepareConfig(input: PlanInput, { config, name, isSecret }: ConfigRef, run: TaskRun): Preparation {
   if (input.storedConfigs.has(config)) return { kind: "ready" };
-  const fact = input.configs.get(config);
-  if (fact !== undefined && isFromThisAttempt(fact.atMs, run, input.nowMs))
-    return { kind: "rejected", reason: fact.reason };
+  const failedFetch = input.configs.get(config);
+  if (failedFetch !== undefined && isFromThisAttempt(failedFetch.atMs, run, input.nowMs))
+    return { kind: "rejected", reason: failedFetch.reason };
   if (!input.isConnected) {
     // No timer is needed: planning runs again when a coordinator connects.
     const reason = `${isSecret === true ? "secret" : "config"} ${name} has not arrived on ${input.node?.nodeName ?? "this node"}, and no coordinator is connected that could send it`;
@@ -237,6 +240,7 @@ function prepareConfig(input: PlanInput, { config, name, isSecret }: ConfigRef, 
   });
 }
 
+/** Waits if another task's container holds a port. Rejects the attempt if any other program on the host has it. */
 function preparePorts(input: PlanInput, assignment: TaskAssignment): Preparation {
   for (const port of assignment.hostPorts) {
     const portKey = `${port.published}/${port.protocol}`;

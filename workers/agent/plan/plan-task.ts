@@ -325,7 +325,7 @@ function planRunningContainer(
     containerId: container.id,
     startedAtMs: container.startedAtMs ?? previousRun.status.startedAtMs ?? input.nowMs,
   };
-  const isNew = previousRun.status.state !== "running";
+  const hasJustStarted = previousRun.status.state !== "running";
   if (previousRun.failureReason !== undefined) {
     return {
       run: previousRun,
@@ -333,7 +333,7 @@ function planRunningContainer(
       settled: false,
     };
   }
-  if (isNew && previousRun.postStarted !== true && (assignment.container.postStart ?? []).length > 0) {
+  if (hasJustStarted && previousRun.postStarted !== true && (assignment.container.postStart ?? []).length > 0) {
     return {
       run: advance(previousRun, "starting", input.nowMs, startFields),
       operations:
@@ -345,7 +345,7 @@ function planRunningContainer(
   }
   const resize = planResize(
     assignment,
-    advance(previousRun, "running", input.nowMs, isNew ? { ...startFields, reason: "" } : startFields),
+    advance(previousRun, "running", input.nowMs, hasJustStarted ? { ...startFields, reason: "" } : startFields),
     container,
     input.nowMs,
   );
@@ -425,8 +425,8 @@ function currentContainer(run: TaskRun, containers: readonly ObservedContainer[]
 }
 
 /**
- * Returns the stopped containers of earlier attempts, except the newest ones. `keep` is how many to leave out. Removing
- * a container also removes its logs.
+ * Returns the stopped containers of earlier attempts that can be removed. The newest `keep` containers are not
+ * returned, because removing a container also removes its logs.
  */
 function oldContainers(
   run: TaskRun,

@@ -18,8 +18,8 @@ export function mayStartNow(
 }
 
 /**
- * Returns whether a task gets no further attempt and all its containers have exited. A created container does not count
- * as exited, because Docker may be starting it.
+ * Returns whether a task will not be started again and all its containers have exited. A container in the state
+ * `created` does not count as exited, because Docker may be starting it.
  */
 function hasEnded({ tasks, containers }: Pick<PlanInput, "tasks" | "containers">, taskId: TaskId): boolean {
   if (tasks.get(taskId)?.desired === "running") return false;

@@ -1,7 +1,7 @@
-// Defines the state transitions of a task's run record (its stored status). Within an attempt (one run of its
-// container), the state only moves forward. A new attempt starts over with a higher number. In the record, `failureReason`
-// is the failure for which the container must be stopped, `quickExits` counts consecutive short attempts, and `exhausted`
-// means that no attempt follows. Has no side effects.
+// Defines the state transitions of a task's run record (its stored status). An attempt is one execution of the task's
+// container. Within an attempt, the state only moves forward. A new attempt starts over with a higher number. In the
+// record, `failureReason` is the failure for which the container must be stopped, `quickExits` counts consecutive short
+// attempts, and `exhausted` means that no attempt follows. Has no side effects.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskState, TaskStatus } from "../../../src/core/model/records.ts";

@@ -144,11 +144,12 @@ export type PlanInput = {
   readonly volumes: ReadonlyMap<string, VolumeFact>;
   readonly bridge: BridgeFact | undefined;
   /**
-   * A container starts only after the node's network has been configured for its task. `reason` explains what the other
-   * tasks are waiting for.
+   * A container starts only after the node's network has been configured for its task. `reason` explains why the
+   * network is not configured for a task yet.
    */
   readonly network: { readonly isConfiguredFor: (taskId: TaskId) => boolean; readonly reason: string };
   readonly storedConfigs: ReadonlySet<string>;
+  /** The configs that could not be fetched. */
   readonly configs: ReadonlyMap<string, ConfigFact>;
   /** A coordinator is connected. */
   readonly isConnected: boolean;
@@ -156,6 +157,7 @@ export type PlanInput = {
   readonly canCountConnections: boolean;
   /** The last connection count of each draining task. */
   readonly connections: ReadonlyMap<TaskId, { readonly open: number; readonly atMs: number }>;
+  /** The current health of each probed container, by container ID. */
   readonly verdicts: ReadonlyMap<string, HealthVerdict>;
   /**
    * Returns the milliseconds left on a task's lease. `leaseMs` is the full length of that lease. If the result is 0 or

@@ -1,6 +1,6 @@
 // Implements the agent's side of one session with a coordinator: the handshake, heartbeats and lease renewals, incoming
 // assignments and outgoing task statuses. State that outlives a session (lease, epoch, assignments) is in
-// SessionShared. A newer session closes the older session.
+// SessionShared. A newer session closes the older session. A store's `position` is the version that it has received.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { type Epoch, HEARTBEAT_INTERVAL_MS } from "../../../src/core/model/lease.ts";

@@ -10,7 +10,10 @@ import type { AgentStream } from "./shared.ts";
 
 /** The limit for concurrent streams: the active one, its successor, and a few that may be dead but not yet closed. */
 const MAX_STREAMS = 8;
-/** Maximum size of the write queue. It is above the normal limit, because a `welcome` frame lists all tasks. */
+/**
+ * Maximum size of the write queue. It is above `MAX_QUEUED_BYTES`, the usual limit for a control stream, because the
+ * agent's `welcome` frame lists all tasks of the node.
+ */
 const MAX_WRITE_QUEUE_BYTES = MAX_QUEUED_BYTES + 4 * 1024 * 1024;
 
 /** Opens the socket (mode 0660, group `groupId`) and passes each connection to `accept` as a stream. */

@@ -111,11 +111,9 @@ function toStoredLease({ endsBootMs, confirmedBootMs }: AgentLease): StoredLease
 export const MAX_TRACKED_HEARTBEATS = 64;
 
 export type AgentLease = {
-  /**
-   * When the lease expires, in milliseconds since boot, or 0 if no lease has been granted since the boot. The next
-   * field, `grantedSeq`, is the sequence number of the last acknowledged heartbeat.
-   */
+  /** When the lease expires, in milliseconds since boot, or 0 if no lease has been granted since the boot. */
   readonly endsBootMs: number;
+  /** The sequence number of the last acknowledged heartbeat. */
   readonly grantedSeq: number;
   /** The send time (boot time) of each heartbeat of the current session, by sequence number. */
   readonly sent: ReadonlyMap<number, number>;

@@ -46,6 +46,7 @@ export interface SessionShared {
   readonly assignments: AssignmentStore;
   readonly routes: RoutesStore;
   readonly issuerTime: IssuerTime;
+  /** The public keys that verify the coordinator's tokens. */
   readonly issuerKeys: IssuerKeys;
   /** True while the host is shutting down. */
   readonly isShuttingDown: boolean;

@@ -29,6 +29,7 @@ export class StateReporter {
   async readPart(token: string, offset: number): Promise<StoredStatePart> {
     const { verifier, nodeId } = this.#shared;
     const claims = await verifier.verify(token);
+    // The scope "agent:held" allows reading the state that this node has stored.
     checkClaims(claims, { audience: nodeId, scope: "agent:held", challenge: this.#nonce });
     this.#reportJson ??= JSON.stringify(STATE_REPORT_NAMES.toSerialized(await buildReport(this.#shared)));
     return {

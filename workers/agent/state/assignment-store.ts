@@ -34,7 +34,9 @@ type StoredAssignments = {
 
 export type ApplyResult =
   | { readonly kind: "stored"; readonly changed: readonly string[] }
+  /** The delta is older than the stored version. */
   | { readonly kind: "stale" }
+  /** The delta is not based on the stored version, so the coordinator must send all sections again. */
   | { readonly kind: "resync" };
 
 export class AssignmentStore {

@@ -10,9 +10,11 @@ import type { Clock, Timer } from "../../../src/ports/clock.ts";
 
 /** A fetch fails if the next chunk does not arrive within this time. */
 export const CHUNK_TIMEOUT_MS = 20_000;
+/** The length of the largest allowed config in Base64, the encoding in which configs are sent. */
 const MAX_CONFIG_CHARS = Math.ceil(MAX_CONFIG_BYTES / 3) * 4;
 
 type PendingFetch = {
+  /** The Base64 text received so far. */
   text: string;
   /** Absent while the fetch is queued. */
   timer?: Timer;
@@ -42,7 +44,10 @@ export class ConfigFetcher {
     return promise;
   }
 
-  /** Handles the coordinator's response. Ignores chunks that no active fetch is waiting for. */
+  /**
+   * Handles the coordinator's response. Ignores chunks that no active fetch is waiting for. `frame.config` is the ID of
+   * the config, and `frame.length` is the length of its whole Base64 text, not of this chunk.
+   */
   handleFrame(frame: ConfigPart | ConfigUnavailable): void {
     const fetch = this.#fetches.get(frame.config);
     if (fetch?.timer === undefined) return;

@@ -11,6 +11,7 @@ import type { AgentDisk } from "./disk.ts";
 import { readState } from "./read-state.ts";
 
 const ATTEMPTS_FILE = "attempts.json";
+/** These fields have other names in the file than in the code. */
 const STORED_NAMES = createNameTranslator<TaskRun>({
   failureReason: "condemned",
   isLeaseExpired: "unleased",

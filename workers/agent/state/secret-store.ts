@@ -85,6 +85,7 @@ export class SecretStore {
     );
   }
 
+  /** `secret` is the secret's name, and `value` is the ID of its value. */
   async #read({ secret, value = "" }: SecretUse): Promise<Uint8Array> {
     const sealed = await this.#disk.read(secretPath(value));
     try {

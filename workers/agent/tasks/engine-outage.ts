@@ -47,6 +47,7 @@ export class EngineOutage {
     this.#report({});
   }
 
+  /** Stops the checks. Unlike `end`, it does not report that the outage is over. */
   stop(): void {
     this.#timer?.cancel();
     this.#timer = undefined;

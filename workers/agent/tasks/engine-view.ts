@@ -59,7 +59,7 @@ export class EngineView {
 
   /**
    * Lists all containers and inspects those whose state has changed. Exits that are found here are marked as
-   * unobserved.
+   * unobserved. That means that the agent did not see them happen.
    */
   async refresh(): Promise<void> {
     const previousIds = new Set(this.#containers.keys());
@@ -74,10 +74,10 @@ export class EngineView {
   }
 
   /**
-   * Inspects one container. `isUnobserved` means that no event or operation triggered the inspection. If such an
+   * Inspects one container. `isRefresh` means that no event or operation triggered the inspection. If such an
    * inspection is the first to find that the container has exited, the exit is marked as unobserved.
    */
-  async inspect(id: string, isUnobserved = false): Promise<void> {
+  async inspect(id: string, isRefresh = false): Promise<void> {
     const container = await this.#engine.inspectContainer(id);
     if (container === undefined) return void this.#containers.delete(id);
     if (container.imageId !== "") this.imageIds.add(container.imageId);
@@ -85,7 +85,7 @@ export class EngineView {
     const isExited = hasExited(container);
     const exitInfoField = isExited && cached?.exitInfo !== undefined ? { exitInfo: cached.exitInfo } : {};
     const unobservedField =
-      isExited && (cached?.isExitUnobserved === true || (isUnobserved && !(cached !== undefined && hasExited(cached))))
+      isExited && (cached?.isExitUnobserved === true || (isRefresh && !(cached !== undefined && hasExited(cached))))
         ? { isExitUnobserved: true }
         : {};
     const signal = cached?.signal === undefined ? {} : { signal: cached.signal };

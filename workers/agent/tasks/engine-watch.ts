@@ -116,6 +116,7 @@ export class EngineWatch {
   }
 
   async #refreshAll(connection: AbortController, onConnected: () => void): Promise<void> {
+    // Cached inspection results ("facts") may have become outdated while Docker was unreachable.
     if (this.#unavailableReason !== undefined) this.#view.clearFacts();
     await this.#view.refresh();
     if (connection.signal.aborted) return;

@@ -32,8 +32,8 @@ export type ExecuteContext = {
   readonly secrets: SecretStore;
   readonly containerNetwork: ContainerNetwork;
   /**
-   * Loads an image that the cluster distributes itself into Docker. If this function is absent, Docker pulls such
-   * images from a registry.
+   * Loads an image from the cluster's own image store into Docker. If this function is absent, Docker pulls such images
+   * from a registry.
    */
   readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
   /** Fetches a config's contents from the coordinator. Rejects with a DavitError. */
@@ -145,6 +145,7 @@ async function runOnVolume(
   operation: OperationOf<"inspectVolume" | "createVolume">,
 ): Promise<Outcome> {
   if (operation.kind === "inspectVolume") {
+    // A volume counts as missing until its initial contents are completely written.
     const exists = (await engine.volumeExists(operation.volume)) && !(await configs.isUnfinished(operation.volume));
     const kind = exists ? "present" : "missing";
     return { ok: true, volume: { kind, atMs: clock.nowMs() } };

@@ -72,6 +72,7 @@ export class ImageCollector {
 
   constructor(context: CollectorContext) {
     this.#context = context;
+    // Backdate the last collection, so that the first one is due ten minutes after the start.
     this.#collectedAtMs = context.clock.bootMs() - (COLLECT_INTERVAL_MS * 5) / 6;
     this.#loop = new Loop({
       clock: context.clock,
@@ -210,7 +211,7 @@ export class ImageCollector {
 
 /**
  * Whether the image has a tag. A tagged image is not removed by ID, because that would also remove its tag. If davit
- * has used the tag, the image is removed by that name instead. Otherwise it is used outside davit.
+ * has used the tag, the image is removed by that name instead. If davit has not, the tag is used outside davit.
  */
 async function hasTag(engine: ContainerEngine, id: string): Promise<boolean> {
   return ((await engine.inspectImage(id))?.tags.length ?? 0) > 0;

@@ -25,7 +25,8 @@ export function evaluateListening(probe: ListenProbe, sockets: readonly Listenin
   const reachablePorts = new Set(sockets.filter(({ address }) => isReachable(address)).map(({ port }) => port));
   const missingPorts = expectedPorts.filter((port) => !reachablePorts.has(`${port}/tcp`));
   if (missingPorts.length === 0) return { ok: true, answer: "" };
-  if (probe.called.length === 0 || missingPorts.length < expectedPorts.length)
+  const { called: publishedOrRoutedPorts } = probe;
+  if (publishedOrRoutedPorts.length === 0 || missingPorts.length < expectedPorts.length)
     return { ok: false, answer: "", graceMs: PARTIAL_LISTEN_GRACE_MS };
   return { ok: false, answer: explainMissingPorts(missingPorts, sockets), graceMs: NO_LISTEN_GRACE_MS };
 }

@@ -36,6 +36,7 @@ export interface ProbeRunner {
   probe(target: ProbeTarget): Promise<ProbeResult>;
 }
 
+/** The probing state of one container. `sinceMs` is when probing began; the container's age is counted from then. */
 type Watch = {
   readonly target: ProbeTarget;
   readonly sinceMs: number;

@@ -134,7 +134,7 @@ async function probeTcp(target: ProbeTarget, port: number): Promise<ProbeResult>
 /** The values of `HealthCheckResponse.status`, by number. A response without a status means UNKNOWN. */
 const GRPC_STATES = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
 /** The protobuf tags of field 1: a string in the request, and an enum in the response. */
-const [REQUEST_FIELD, RESPONSE_FIELD] = [0x0a, 0x08];
+const [REQUEST_TAG, RESPONSE_TAG] = [0x0a, 0x08];
 
 /**
  * Calls `grpc.health.v1.Health/Check` without TLS. Each message has a five-byte prefix: a compression flag and the
@@ -143,9 +143,9 @@ const [REQUEST_FIELD, RESPONSE_FIELD] = [0x0a, 0x08];
 async function probeGrpc(target: ProbeTarget, port: number, service: string): Promise<ProbeResult> {
   const { timeoutMs } = target.health;
   const name = Buffer.from(service);
-  // The length is a varint, which needs a second byte from 128 on.
+  // The length is a protobuf varint. Lengths of 128 or more need a second byte.
   const length = name.length < 128 ? [name.length] : [(name.length & 127) | 128, name.length >> 7];
-  const field = name.length === 0 ? name : Buffer.from([REQUEST_FIELD, ...length, ...name]);
+  const field = name.length === 0 ? name : Buffer.from([REQUEST_TAG, ...length, ...name]);
   const { promise, resolve, reject } = Promise.withResolvers<ProbeResult>();
   const timer = setTimeout(() => reject(new Error(`no answer within ${timeoutMs / 1_000} s`)), timeoutMs);
   const session = connect(`http://${target.address}:${port}`);
@@ -171,7 +171,7 @@ async function probeGrpc(target: ProbeTarget, port: number, service: string): Pr
     });
     call.on("error", reject);
     call.on("end", () => {
-      const state = responseBody[5] === RESPONSE_FIELD ? (responseBody[6] ?? 0) : 0;
+      const state = responseBody[5] === RESPONSE_TAG ? (responseBody[6] ?? 0) : 0;
       const ok = problem === "" && state === GRPC_STATES.indexOf("SERVING");
       const description = problem === "" ? (GRPC_STATES[state] ?? `state ${state}`) : problem;
       resolve({ ok, answer: ok ? "" : `${describeProbe(target)}: ${description}` });

@@ -45,6 +45,7 @@ export type ReconcilerContext = {
   readonly nodeId: string;
   readonly bootId: string;
   readonly engine: ContainerEngine;
+  /** The agent's cached view of Docker's containers, images, volumes and bridge. */
   readonly view: EngineView;
   readonly assignments: AssignmentStore;
   readonly runs: RunStore;
@@ -67,6 +68,7 @@ export type ReconcilerContext = {
   readonly leaseLeftMs: (leaseMs: number) => number;
   readonly containerNetwork: ContainerNetwork;
   readonly fetchImage?: ExecuteContext["fetchImage"];
+  /** Called before a task's container starts. Checks that the task may use its volumes, and records that use. */
   readonly admitTask?: ((volumes: TaskAssignment["volumes"]) => Promise<void>) | undefined;
   /** Called when Docker stops responding. No operation is started until `resume`. */
   readonly onEngineLost: (reason: string) => void;
@@ -288,6 +290,7 @@ export class Reconciler {
       );
   }
 
+  /** Stores what the operation found out about a bridge, image, volume, config or connection count. */
   #updateFacts(operation: Operation, outcome: Outcome, nodeName: string, nowMs: number): void {
     const { view } = this.#context;
     const failedFact = outcome.ok ? undefined : ({ kind: "failed", reason: outcome.reason, atMs: nowMs } as const);

@@ -1,4 +1,5 @@
 // Saves and reports task status. A final status is reported only after it is on disk, and a failed write is retried.
+// A run (`TaskRun`) is the agent's stored record of a task, and contains the task's status.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";

@@ -43,6 +43,7 @@ async function findKeysFile(): Promise<string> {
   );
   for (const path of keysFilesOf(settings)) {
     const text = await readFile(path, "utf8").catch(() => "");
+    // The line of the cluster's key ends with the comment "davit".
     if (text.split("\n").some((line) => line.endsWith(` ${SSH_USER}`))) return path;
   }
   throw new Error("no file listed in sshd's 'AuthorizedKeysFile' setting contains the cluster's key");

@@ -150,22 +150,23 @@ async function waitForPeer(
   folder: string,
 ): Promise<{ readonly input: number; readonly output: number }> {
   const { O_RDONLY, O_WRONLY, O_NONBLOCK } = constants;
-  const probes = [openSync(`${folder}/in`, O_RDONLY | O_NONBLOCK)];
+  const tempFds = [openSync(`${folder}/in`, O_RDONLY | O_NONBLOCK)];
   try {
-    while (probes.length === 1) {
+    while (tempFds.length === 1) {
       await clock.sleep(CONNECT_POLL_MS);
       signal.throwIfAborted();
+      // A non-blocking open for writing fails with ENXIO until the peer has opened the pipe for reading.
       try {
-        probes.push(openSync(`${folder}/out`, O_WRONLY | O_NONBLOCK));
+        tempFds.push(openSync(`${folder}/out`, O_WRONLY | O_NONBLOCK));
       } catch (error) {
         if ((error as NodeJS.ErrnoException).code !== "ENXIO") throw error;
       }
     }
     // Open each pipe for reading and writing first. Then the two blocking opens below return at once, even if the peer
     // has just disconnected.
-    probes.push(openSync(`${folder}/in`, "r+"), openSync(`${folder}/out`, "r+"));
+    tempFds.push(openSync(`${folder}/in`, "r+"), openSync(`${folder}/out`, "r+"));
     return { input: openSync(`${folder}/in`, O_RDONLY), output: openSync(`${folder}/out`, O_WRONLY) };
   } finally {
-    for (const descriptor of probes) closeSync(descriptor);
+    for (const descriptor of tempFds) closeSync(descriptor);
   }
 }

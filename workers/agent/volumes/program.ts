@@ -117,7 +117,7 @@ export async function writeWithBackpressure(stream: Writable, bytes: Uint8Array)
 
 function spawnInGroup([program = "", ...args]: readonly string[], options: ProgramOptions): ChildProcess {
   const { input, output, env, cwd } = options;
-  const stdio = [input, output].map((end) => (end === undefined ? "ignore" : typeof end === "number" ? end : "pipe"));
+  const stdio = [input, output].map((io) => (io === undefined ? "ignore" : typeof io === "number" ? io : "pipe"));
   return spawn(program, args, { env: { ...HOST_ENVIRONMENT, ...env }, cwd, detached: true, stdio: [...stdio, "pipe"] });
 }
 

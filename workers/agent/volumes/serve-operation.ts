@@ -44,15 +44,18 @@ export async function serveVolumeOperation(
   const outcome = await request
     .then((json) => {
       const fields = JSON.parse(json) as PassOptions;
-      const observer = fields.isFinal === true ? undefined : host.lowerPriority;
-      return observePrograms(observer, () => operation({ ...host, input, output, signal: abort.signal }, fields));
+      const onProgramStart = fields.isFinal === true ? undefined : host.lowerPriority;
+      return observePrograms(onProgramStart, () => operation({ ...host, input, output, signal: abort.signal }, fields));
     })
     .then((result): VolumeOperationOutcome => ({ result }), toFailure);
   input.destroy();
   socket.end(encodeExecFrame(EXEC_FRAME.exit, Buffer.from(JSON.stringify(outcome))));
 }
 
-/** The first frame is the request. An empty frame ends the input. */
+/**
+ * The first frame is the request. An empty frame ends the input. `head` holds the bytes that arrived together with the
+ * HTTP upgrade request.
+ */
 function readInput(
   socket: Duplex,
   head: Uint8Array,

@@ -13,8 +13,8 @@ const MAX_RESERVE_BYTES = 512 * 1024 * 1024;
 const RESERVE_INODES = 100;
 
 /**
- * Returns the space that a copy may use on the file system of `path`: the free space less a reserve. `freed` is the space
- * of files that would be deleted first.
+ * Returns the space that a copy may use on the file system of `path`: the free space minus a reserve. `freed` is the
+ * space of files that would be deleted first.
  */
 export async function availableSpace(path: string, freed: Space = { bytes: 0, inodes: 0 }): Promise<Space> {
   const { bsize, blocks, bavail, files, ffree } = await statfs(path);
@@ -26,7 +26,7 @@ export async function availableSpace(path: string, freed: Space = { bytes: 0, in
   };
 }
 
-/** Returns the space that a folder occupies. Holes do not count, and hard links count once. */
+/** Returns the space that a folder occupies. Holes in sparse files do not count, and hard links count once. */
 export async function usedSpace(path: string, signal?: AbortSignal): Promise<Space> {
   const du = async (unit: string): Promise<number> => {
     let text = "";

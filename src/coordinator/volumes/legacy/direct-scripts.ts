@@ -14,8 +14,8 @@ const KEYS_FILE = ".ssh/authorized_keys2";
 
 /**
  * The preamble of both scripts. It defines two shell functions. `list_keys` deletes the folders of killed scripts and
- * rebuilds the `authorized_keys` file. Until that happens, a leftover SSH key is harmless: nothing reads its pipes, and
- * the key expires. `tidy` deletes the script's own folder and SSH key.
+ * rebuilds the file of authorized one-time keys. Until then, a leftover SSH key is harmless: nothing reads its pipes,
+ * and the key expires. `tidy` deletes the script's own folder and SSH key.
  */
 const SCRIPT_PREAMBLE = `set -euo pipefail
 shopt -s nullglob

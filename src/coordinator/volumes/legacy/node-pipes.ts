@@ -18,7 +18,7 @@ import { discardOutput, waitForDrain, type HostStream } from "../../agent-client
 export const AVOID_DIRECT_MS = 15 * 60_000;
 
 type Program = { readonly node: Node; readonly argv: readonly string[] };
-/** `head` is input that the program reads before the other program's output. */
+/** The program reads the bytes in `head` first, and then the other program's output. */
 type SourceProgram = Program & { readonly head?: Uint8Array };
 
 /** Resolves when both programs have exited with 0. The first failure also kills the other program. */
@@ -50,6 +50,7 @@ export function createNodePipe({ stream, clock, log, newKey }: NodePipeInput): N
   };
 }
 
+/** `hasStarted` means that the connection was made, so the programs may have run. */
 type Failure = { readonly error: unknown; readonly hasStarted: boolean };
 
 async function pipeDirectly(
@@ -68,6 +69,7 @@ async function pipeDirectly(
   };
   try {
     const receiver = stream(to.node, acceptArgv(key.publicKey, to.argv), [], abort.signal);
+    // The receiver prints an empty line when it has authorized the key.
     await receiver.next();
     await Promise.all([connect(), discardOutput(receiver)]);
     return undefined;

@@ -33,8 +33,8 @@ export function createLegacyReplicaClient(
     sync: async (from, to, volume, isPaused) => {
       const workDir = workDirOf(volume.id);
       const volumeNames = volumeNamesOf(volume);
-      const pass = { volume: volume.name, workDir, nodeId: from.id, isPaused };
-      const changeCount = await readText(stream(from, compareReplicaArgv(pass), listReplica(to, volume)));
+      const syncOptions = { volume: volume.name, workDir, nodeId: from.id, isPaused };
+      const changeCount = await readText(stream(from, compareReplicaArgv(syncOptions), listReplica(to, volume)));
       if (Number(changeCount) === 0) return false;
       await discardOutput(stream(to, createStagingArgv(volumeNames, clusterId)));
       await discardOutput(

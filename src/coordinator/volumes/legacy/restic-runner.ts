@@ -46,13 +46,14 @@ export function createLegacyRestic({
   const run: RunScript = async (target, argvOf) => {
     const { node, repositoryNode = node } = target;
     callCount = (callCount + 1) % MAX_RESULT_FILES;
-    const result = resultFile(target.volumeId, callCount);
-    const argv = argvOf({ ...scriptTarget(target), result });
+    const resultPath = resultFile(target.volumeId, callCount);
+    const argv = argvOf({ ...scriptTarget(target), result: resultPath });
     const lines = Object.entries(target.secrets).map(([variable, value]) => `${variable}=${value}\n`);
+    // The secrets are sent first on the standard input of the script, followed by an empty line.
     const head = new TextEncoder().encode(`${lines.join("")}\n`);
     if (repositoryNode.id === node.id) await discardOutput(stream(node, argv, [head]));
     else await pipe({ node, argv, head }, { node: repositoryNode, argv: sftpServerArgv() });
-    return await readAsText(stream(node, ["sh", "-c", 'cat "$1" && rm "$1"', "davit-result", result]));
+    return await readAsText(stream(node, ["sh", "-c", 'cat "$1" && rm "$1"', "davit-result", resultPath]));
   };
   const noResult = (): null => null;
   const operations: {
@@ -89,7 +90,7 @@ async function createSnapshot(
   const commands = service === undefined ? {} : { service, before, after };
   const output = await run(target, (location) => backupArgv(location, { volume, ...commands }));
   const [status = "", summary = "", ...errorLines] = output.trimEnd().split("\n");
-  const [code, startS = 0] = status.split(" ").map(Number);
+  const [code, backupStartS = 0] = status.split(" ").map(Number);
   const warnings =
     hasHooks && service === undefined
       ? ["before and after did not run, because no container runs with the volume"]
@@ -102,11 +103,13 @@ async function createSnapshot(
   const paths = Buffer.from(unclear.map(({ path }) => `${path}\0`).join(""));
   const times =
     unclear.length === 0 ? [] : (await readAsText(stream(target.node, fileTimesArgv(volume), [paths]))).split("\n");
-  const missed = [
+  const skippedFiles = [
     ...errors.filter(({ kind }) => kind === "unreadable"),
-    ...unclear.filter((_, index) => !hasVanished(times[index] ?? "", startS)),
+    ...unclear.filter((_, index) => !hasVanished(times[index] ?? "", backupStartS)),
   ];
-  return missed.length === 0 ? result : { ...result, readFailure: listFirstItems(missed.map(describeFileError)) };
+  return skippedFiles.length === 0
+    ? result
+    : { ...result, readFailure: listFirstItems(skippedFiles.map(describeFileError)) };
 }
 
 async function findRunningService(

@@ -90,7 +90,8 @@ function passArgs({ volume, workDir: work, isLast }: TransferPass): readonly str
 
 /**
  * Compares the target's file list (`there`) with the source's (`here`). Records the files to send (`send`), and prints
- * the names to delete on the target. `suspect` lists files that may be damaged on the target.
+ * the names to delete on the target. `suspect` lists files that may be damaged on the target. `faults` holds the read
+ * errors of the previous pass. Files that changed after the file `since` did are always sent.
  */
 export const COMPARE_LISTS_SCRIPT = `${CHECKED_FUNCTION}
 # after a read error tar sends zeros under the file's own size and time, so the files of that pass are sent again

@@ -14,6 +14,8 @@ const MAX_FILE_MODE = 0o7777;
 export function validateConfigs(spec: StackSpec, hashBytes: (bytes: Uint8Array) => string): readonly ValidationError[] {
   const configs = spec.configs ?? [];
   const ids = new Set(configs.map(({ id }) => id));
+  // A volume's initial files are sent as configs too (`parts`). They are passed in a dummy template, so that they count
+  // as mounted.
   const volumes = spec.volumes.map(({ folder }) => ({ parts: folder?.parts ?? [] }));
   const mounted = mountedConfigs([
     ...spec.services.map((service) => service.template),

@@ -63,11 +63,11 @@ export function dependentsToRestart(
   changed: ReadonlySet<string>,
 ): ReadonlySet<string> {
   const dependents = new Set<string>();
-  const restarts = (name: string): boolean => changed.has(name) || dependents.has(name);
+  const willRestart = (name: string): boolean => changed.has(name) || dependents.has(name);
   for (let previousSize = -1; previousSize < dependents.size;) {
     previousSize = dependents.size;
     for (const { name, dependsOn = [] } of services)
-      if (!restarts(name) && dependsOn.some(({ service, restart }) => restart && restarts(service)))
+      if (!willRestart(name) && dependsOn.some(({ service, restart }) => restart && willRestart(service)))
         dependents.add(name);
   }
   return dependents;

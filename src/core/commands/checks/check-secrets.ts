@@ -90,6 +90,7 @@ function validateSecretChange(
   value: SecretValue,
 ): readonly ValidationError[] {
   if (existing === undefined) return [];
+  // A secret is abandoned if its stack no longer uses it. Another stack may then take it over.
   const isAbandoned = existing.stack !== undefined && ownerOfSecret(state, existing) === undefined;
   if (existing.stack !== stack && !isAbandoned) return nameTakenErrors(existing);
   const encryptedVolumes = [...state.volume.values()].filter((volume) => isEncryptedWith(state, volume, existing.name));

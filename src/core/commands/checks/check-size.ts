@@ -1,5 +1,5 @@
-// Enforces size limits on a service. Each task must fit into a single frame when it is sent to its node. The service's
-// ingress routes must also fit into a single frame. Pure.
+// Enforces size limits on a service. Each task must fit into a single frame (one protocol message) when it is sent to
+// its node. The service's ingress routes must also fit into a single frame. Pure.
 
 import type { ServiceSpec, VolumeSpec } from "../../model/service-spec.ts";
 import { describeSize, jsonBytes } from "../../protocol/sizes.ts";
@@ -12,7 +12,7 @@ import type { ValidationError } from "./validation-error.ts";
 const MAX_SERVICE_BYTES = 2 * 1024 * 1024;
 /**
  * The maximum total size of a service's ingress routes. It is enough for the maximum number of routes, each with two
- * pages of the maximum size.
+ * custom pages (error or maintenance pages) of the maximum size.
  */
 const MAX_INGRESS_BYTES = 2 * 1024 * 1024;
 

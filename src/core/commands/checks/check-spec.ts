@@ -32,8 +32,8 @@ import { validatePerReplicaVolumes } from "../volumes/per-replica-volumes.ts";
 import { type ValidationError, validationError, throwIfInvalid } from "./validation-error.ts";
 
 /**
- * The maximum number of replicas. A higher number is almost certainly a typo: ten nodes with a /24 subnet each do not
- * have that many addresses.
+ * The maximum number of replicas. A higher number is almost certainly a typo. Each node has a /24 subnet, so even a
+ * cluster of ten nodes has far fewer container addresses.
  */
 export const MAX_REPLICAS = 10_000;
 /** Maximum number of services in a stack, because all of them are saved in one commit. */

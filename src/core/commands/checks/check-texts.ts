@@ -5,6 +5,7 @@
 import type { NetworkSpec, ServiceSpec } from "../../model/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
+/** Matches any control character except a tab. */
 const CONTROL_CHARACTER = /[^\P{Cc}\t]/u;
 
 /** Returns the errors in a service's text values, each named by its Compose key. */

@@ -8,7 +8,10 @@ export function validationError(where: string, message: string): ValidationError
   return { code: "invalid_input", where, message };
 }
 
-/** Throws one DavitError with all validation errors, if there are any. Its code is that of the most serious one. */
+/**
+ * Throws one DavitError with all validation errors, if there are any. Its code is `invalid_input` if any error has that
+ * code. Otherwise it is the code of the first error.
+ */
 export function throwIfInvalid(action: string, errors: readonly ValidationError[]): void {
   const [first] = errors;
   if (first === undefined) return;

@@ -47,6 +47,7 @@ export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret
     for (const network of spec.networks) deployNetwork(deploy, network);
     for (const volume of spec.volumes) deployVolume(deploy, volume);
     for (const service of spec.services) deployService(deploy, service, spec.services);
+    // The temporary jobs of `davit run` (`oneOffOf`) are not in the Compose file, but must not be removed.
     const oneOffs = [...state.service.values()].filter(({ oneOffOf }) => oneOffOf !== undefined);
     removeServices(deploy, new Set([...spec.services, ...oneOffs].map((service) => service.name)));
     removeNetworks(deploy, new Set(spec.networks.map((network) => network.name)));
@@ -211,6 +212,7 @@ export function removeStack(input: {
           : input.volumes,
       );
     const keptNames = volumes.filter((volume) => !removedVolumes.includes(volume)).map(({ name }) => name);
+    // With no services and no new secrets, this only removes the stack's secrets that nothing else needs.
     deploySecrets(deploy, [], [], removedVolumes);
     const stackExists = deploy.steps.length > 0 || (input.volumes !== false && volumes.length > 0);
     if (!stackExists) {

@@ -20,9 +20,9 @@ import { type DeployContext, nameTakenError, isOwnedByAnother, addStepWithEvent,
 import { mountsVolume } from "../volumes/volume-users.ts";
 
 /**
- * Creates or updates a volume. A volume can have settings for backups and for a second copy (a replica), and
- * `hasBackupOrReplica` checks for them. If no stack owns the volume, `settingsStack` records which stack manages these
- * settings. `perReplica` is unrelated: it gives each replica of a service its own volume.
+ * Creates or updates a volume. A volume can have settings for backups and for a second copy on another node.
+ * `hasBackupOrReplica` checks for these two settings. If no stack owns the volume, `settingsStack` records which stack
+ * manages them. `perReplica` has nothing to do with the second copy: it gives each replica of a service its own volume.
  */
 export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
   const existing = [...deploy.state.volume.values()].find((volume) => volume.name === spec.name);
@@ -94,8 +94,8 @@ function withOwnerStack(volume: Volume, { stack }: VolumeSpec): Volume {
 function checkSettingsOwner({ state, stack, warnings }: DeployContext, existing: Volume, spec: VolumeSpec): void {
   const settingsOwner = settingsOwnerOf(state, existing);
   if (settingsOwner === undefined || settingsOwner === stack || ownerOf(existing) === stack) return;
-  const isOwned = ownerOf(existing) === settingsOwner;
-  const ownership = isOwned
+  const alsoOwnsVolume = ownerOf(existing) === settingsOwner;
+  const ownership = alsoOwnsVolume
     ? `belongs to stack ${settingsOwner}`
     : `gets the settings for its backups and second copy from stack ${settingsOwner}`;
   const message = `cannot deploy ${stack}: volume ${spec.name} ${ownership}`;
@@ -106,7 +106,7 @@ function checkSettingsOwner({ state, stack, warnings }: DeployContext, existing:
     throw new DavitError("conflict", `${message}, so this file cannot set x-davit.backup or x-davit.copies for it`, {
       hint: `remove these keys here, and set them in the file of stack ${settingsOwner}`,
     });
-  if (isOwned)
+  if (alsoOwnsVolume)
     warnings.push(
       `volume ${spec.name} ${ownership}, so x-davit.backup and x-davit.copies have no effect here: set them in the file of stack ${settingsOwner}`,
     );

@@ -11,8 +11,8 @@ import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
 
 /**
- * `state` is the state before the deployment. A volume with `originalName` only keeps the old data after an import or a
- * restore. The stack does not list such a volume, and that causes no warning.
+ * `state` is the state before the deployment. A volume with `originalName` holds the old data that an import or a
+ * restore replaced. No stack lists such a volume, so it gets no warning.
  */
 export function deployWarnings(state: State, spec: StackSpec): readonly string[] {
   const names = new Set(spec.volumes.map((volume) => volume.name));

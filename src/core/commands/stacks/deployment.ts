@@ -19,7 +19,9 @@ export type DeployContext = {
   readonly stack: string;
   /** Services that restart because a dependency changes. */
   readonly servicesToRestart: ReadonlySet<string>;
+  /** Allocates a virtual IP address for a service. */
   readonly nextAddress: () => string;
+  /** The published ports that were assigned to each service, by service name. */
   readonly ports: ReadonlyMap<string, readonly PublishedPort[]>;
 };
 
@@ -30,10 +32,7 @@ export function nameTakenError(resourceKind: string, name: string, owner: string
   });
 }
 
-/**
- * True if the existing volume or network belongs to another stack. That is allowed only if `spec` declares it as
- * external.
- */
+/** True if the existing volume or network belongs to another stack, and `spec` does not declare it as external. */
 export function isOwnedByAnother(existing: Network | Volume, spec: NetworkSpec | VolumeSpec): boolean {
   return !spec.external && existing.stack !== spec.stack;
 }

@@ -17,7 +17,7 @@ import { describeSpecChange, joinDifferences } from "./describe-change.ts";
 /** Throws `not_found` for an unknown stack, and `conflict` if no service can be rolled back. */
 export function rollbackStack(name: string): Command<DeployResult> {
   return (state, context) => {
-    const deployed = servicesWithLastDeployment(state, name);
+    const deployed = servicesOfLastDeployment(state, name);
     const changeSet = new ChangeSet();
     const steps: DeployStepView[] = [];
     const warnings: string[] = [];
@@ -50,8 +50,11 @@ export function rollbackStack(name: string): Command<DeployResult> {
   };
 }
 
-/** Returns the services whose current version was created by the stack's last deployment. */
-function servicesWithLastDeployment(state: State, stack: string): readonly Service[] {
+/**
+ * Returns the services whose current version was created by the stack's last deployment. The temporary jobs of
+ * `davit run` (`oneOffOf`) are left out.
+ */
+function servicesOfLastDeployment(state: State, stack: string): readonly Service[] {
   const services = [...state.service.values()].filter(
     (service) => service.stack === stack && service.oneOffOf === undefined,
   );

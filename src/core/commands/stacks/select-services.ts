@@ -16,6 +16,7 @@ export function selectServices(stack: StackSpec, names: readonly string[]): Stac
   );
   const networkNames = new Set(templates.flatMap(({ networks }) => networks.map(({ network }) => network)));
   const volumes = stack.volumes.filter(({ name }) => volumeNames.has(name));
+  // The files of a volume that is filled from a local folder are stored as configs too. `parts` has their IDs.
   const configIds = new Set([...mountedConfigs(templates), ...volumes.flatMap(({ folder }) => folder?.parts ?? [])]);
   return {
     ...stack,

@@ -63,7 +63,7 @@ export function withSecretValues(
 
 /**
  * Stores the stack's own secrets. Removes secrets that the stack no longer uses, unless another service or a backup
- * needs them.
+ * needs them. A volume's `settingsStack` is the stack that configured its backups, if that is not the volume's owner.
  */
 export function deploySecrets(
   deploy: DeployContext,

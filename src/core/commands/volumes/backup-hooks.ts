@@ -14,6 +14,8 @@ export function backupHooksOf(state: State, volume: Volume): BackupHooks {
   const { service, before, after } = volume.backup ?? {};
   if (service !== undefined) return { services: [service], before, after };
   const stack = volume.settingsStack ?? ownerOf(volume) ?? volume.stack;
-  const users = [...state.service.values()].filter((user) => user.stack === stack && mountsVolume(state, user, volume));
-  return { services: users.map(({ name }) => name).sort(), before, after };
+  const mountingServices = [...state.service.values()].filter(
+    (candidate) => candidate.stack === stack && mountsVolume(state, candidate, volume),
+  );
+  return { services: mountingServices.map(({ name }) => name).sort(), before, after };
 }

@@ -40,8 +40,8 @@ function withOwnRepository(record: VolumeBackup, repository: string): VolumeBack
 }
 
 /**
- * Records the ownership before the first backup, so that a retry does not mistake its own snapshot for another
- * volume's. `newestSnapshot` is the newest complete one that the repository already has.
+ * Records that the volume owns the repository. Call it before the first backup, so that a retry does not mistake its
+ * own snapshot for another volume's. `newestSnapshot` is the newest complete snapshot that the repository already has.
  */
 export function claimRepository(
   id: VolumeId,

@@ -158,8 +158,8 @@ export function backupReadiness(world: World, record: VolumeBackup, run: BackupR
   const [nodeId, ...otherNodeIds] = run.nodeId === undefined ? nodeIds : [run.nodeId];
   if (nodeId === undefined) return fail("no node has its data yet");
   if (otherNodeIds.length > 0) return fail(`it has separate data on each of ${nodeIds.length} nodes`);
-  // Wait while it is unclear which node has the newest data (a "hold"). Backups of outdated data could push good ones
-  // out of the repository.
+  // A "hold" means that it is unclear which node has the newest data. A backup waits until the hold ends, because
+  // backups of outdated data could push good ones out of the repository.
   const hold = volumeHold(state, volume);
   if (hold !== undefined && run.kind === "backup") return { kind: "wait", reason: hold.reason };
   if (transferOf(state, record.id) !== undefined)

@@ -54,8 +54,8 @@ function legacyDeviceVolume(state: State, { name, stack }: VolumeSpec): VolumeSp
 }
 
 /**
- * Drops the initial files of volumes that already exist. These files are sent as configs, whose IDs are listed in
- * `folder.parts`.
+ * A new folder volume starts with the folder's files. They are sent as configs, whose IDs are listed in `folder.parts`.
+ * This function drops those configs for volumes that already exist.
  */
 function withoutUnneededFiles(spec: StackSpec, volumes: readonly VolumeSpec[]): Pick<StackSpec, "configs"> {
   const partsOf = (list: readonly VolumeSpec[]): readonly string[] => list.flatMap(({ folder }) => folder?.parts ?? []);

@@ -154,8 +154,8 @@ export type HostIdentity = {
 /**
  * Finds the removed node that a joining host used to be. If davit's files on the host contain a former node ID, that ID
  * is used. Otherwise the SSH host key is compared. Machines cloned from one image may share a key. In that case the
- * address is compared instead. A known address with a different key means that the host was reinstalled. Its volumes
- * then show whether it still has data.
+ * address is compared instead. A known address with a different key means that the host was reinstalled. It still
+ * counts as that node, and a later check of its volumes shows whether it still has the data.
  */
 export function formerNode(state: State, { hostKey, address, formerId }: HostIdentity): RemovedNode | undefined {
   const byFormerId = state.removedNode.get(formerId ?? "");

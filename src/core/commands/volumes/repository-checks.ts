@@ -77,8 +77,9 @@ export function recordRepositoryCheck(
 ): (state: State) => CommandOutcome<void> {
   return (state) => {
     const [volume, record] = [state.volume.get(before.id), backupOf(state, before.id)];
-    const hasRun = record.run !== undefined || record.lastBackup?.atMs !== before.lastBackup?.atMs;
-    if (volume === undefined || hasRun || repositoryCheckKey(state, volume) !== check.key) return unchanged(undefined);
+    const hasOperationBegun = record.run !== undefined || record.lastBackup?.atMs !== before.lastBackup?.atMs;
+    if (volume === undefined || hasOperationBegun || repositoryCheckKey(state, volume) !== check.key)
+      return unchanged(undefined);
     const changeSet = new ChangeSet();
     changeSet.change({ op: "put", kind: "volumeBackup", record: { ...record, repositoryCheck: check } });
     if (check.failure !== undefined && repositoryCheckFailure(state, volume) === undefined)

@@ -1,5 +1,5 @@
-// Records leftovers: staging volumes (temporary volumes that receive copied data) that could not be deleted yet. `davit
-// volume ls` lists them. Pure.
+// Records leftovers: staging volumes (temporary volumes that receive copied data) that could not be deleted yet.
+// `davit volume ls` lists them. Pure.
 
 import { clusterOf } from "../../facts/nodes.ts";
 import { deepEqual } from "../../model/canonical.ts";

@@ -73,9 +73,9 @@ export function useVolumeData(input: UseInput): Command<Volume> {
       throw new DavitError("conflict", `${prefix}: a transfer of its data is in progress`, {
         hint: "see davit volume ls",
       });
-    const lacking = volumes.find((member) => member !== volume && !input.namesOnNode.has(member.name));
-    if (lacking !== undefined)
-      throw new DavitError("conflict", `${prefix}: its services also need ${lacking.name}, which is not there`, {
+    const missingVolume = volumes.find((member) => member !== volume && !input.namesOnNode.has(member.name));
+    if (missingVolume !== undefined)
+      throw new DavitError("conflict", `${prefix}: its services also need ${missingVolume.name}, which is not there`, {
         hint: `to keep the current node, export the data and import it: davit volume export ${named.name} --node ${node.name} | davit volume import ${volume.name}`,
       });
     checkServicesFit(world, context.nowMs, volumes, node, prefix);

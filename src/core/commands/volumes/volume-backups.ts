@@ -399,7 +399,8 @@ export function recordRunFailure({ id, runId, nowMs }: FinishedRun, message: str
       return changeSet.finish(undefined);
     }
     const rest = withoutRun(before, runId, run.kind);
-    // A restore that is refused at its first attempt has deleted nothing.
+    // A restore that is refused at its first attempt has deleted nothing. The exception is a snapshot that davit did
+    // not make, because that is detected only after the snapshot has been restored.
     const mayBeEmpty = run.mayDeletePrevious === true && (failures > 1 || message.includes(FOREIGN_SNAPSHOT_MESSAGE));
     const finalMessage = mayBeEmpty ? `${message}. ${PREVIOUS_DATA_WARNING}` : message;
     const record = {

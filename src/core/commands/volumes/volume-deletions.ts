@@ -16,7 +16,7 @@ export const FIRST_PROTOCOL_WITH_COMMANDS = 2;
 
 export type DeletionPlan = {
   readonly changes: readonly Change[];
-  /** The names of the nodes on which the volume's data will be deleted, including removed nodes. */
+  /** The names of the nodes that are known to have data and will delete it, including removed nodes. */
   readonly deletingNodeNames: readonly string[];
   /** The names of the nodes that keep their data because their agent is too old to delete it. */
   readonly outdatedNodeNames: readonly string[];
@@ -106,18 +106,18 @@ export function removeNodeFromDeletion(
   return targets.length === deletion.targets.length ? [] : putDeletion({ ...deletion, targets });
 }
 
-/** Records that a node no longer has data of a removed volume. `isDeleted` is true if there was data to delete. */
+/** Records that a node no longer has data of a removed volume. `hadData` is true if there was data to delete. */
 export function recordDataDeleted(
   volume: string,
   nodeId: NodeId,
-  isDeleted: boolean,
+  hadData: boolean,
 ): (state: State) => CommandOutcome<void> {
   return (state) => {
     const deletion = state.volumeDeletion.get(volume);
     if (deletion === undefined) return unchanged(undefined);
     const changeSet = new ChangeSet();
     for (const change of removeNodeFromDeletion(deletion, nodeId)) changeSet.change(change);
-    if (isDeleted)
+    if (hadData)
       changeSet.event({
         type: "volume.data_deleted",
         subject: { kind: "volume", id: volume, name: volume },
@@ -174,9 +174,9 @@ function isUsedByTask(state: State, volume: string, nodeId: NodeId): boolean {
 }
 
 /** Throws `conflict` if the volume's data on this node is to be deleted, because new data there would be deleted too. */
-export function checkNoPendingDeletion(state: State, volume: string, nodeId: NodeId, prefix: string): void {
+export function checkNoPendingDeletion(state: State, volume: string, nodeId: NodeId, errorPrefix: string): void {
   if (state.volumeDeletion.get(volume)?.targets.some((target) => target.nodeId === nodeId) !== true) return;
-  throw new DavitError("conflict", `${prefix}: its old data on ${nodeName(state, nodeId)} is being deleted`, {
+  throw new DavitError("conflict", `${errorPrefix}: its old data on ${nodeName(state, nodeId)} is being deleted`, {
     hint: "try again when davit volume ls no longer lists the deletion",
   });
 }
@@ -189,11 +189,11 @@ export function cancelDeletionOn(
   state: State,
   volume: string,
   { nodeId, isConnected }: { readonly nodeId: NodeId; readonly isConnected: boolean },
-  prefix: string,
+  errorPrefix: string,
 ): readonly Change[] {
   const deletion = state.volumeDeletion.get(volume);
   if (deletion === undefined) return [];
-  if (isConnected && !isUsedByTask(state, volume, nodeId)) checkNoPendingDeletion(state, volume, nodeId, prefix);
+  if (isConnected && !isUsedByTask(state, volume, nodeId)) checkNoPendingDeletion(state, volume, nodeId, errorPrefix);
   return removeNodeFromDeletion(deletion, nodeId);
 }
 

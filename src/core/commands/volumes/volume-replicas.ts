@@ -96,7 +96,7 @@ function planReplica(
   if (id === undefined) return [];
   const node = existing?.nodeId === primaryNodeId ? undefined : state.node.get(existing?.nodeId ?? "");
   const fullNodeIds = existing?.fullNodeIds;
-  const isFull = (nodeId: NodeId): boolean => fullNodeIds?.includes(nodeId) === true;
+  const isDiskFull = (nodeId: NodeId): boolean => fullNodeIds?.includes(nodeId) === true;
   const assignReplicaTo = (nodeId: NodeId): readonly Change[] =>
     existing?.nodeId === nodeId && deepEqual(existing.volumeIds, volumeIds)
       ? []
@@ -108,12 +108,12 @@ function planReplica(
   if (existing?.isAbandoned === true) return deletions;
   // No task can start on a draining or dead node, so a replica there could not be promoted.
   const isDrainingOrDead = node?.availability === "drain" || node?.confirmedDeadAtMs !== undefined;
-  if (node !== undefined && !isDrainingOrDead && !isFull(node.id))
+  if (node !== undefined && !isDrainingOrDead && !isDiskFull(node.id))
     return [...assignReplicaTo(node.id), ...setNoReplicaReason(state, volumeIds, undefined)];
   // Drop an existing replica only while the primary node is connected, so that a new replica can be made.
   if (node !== undefined && world.presence.get(primaryNodeId) !== "ready") return [];
   const placement = bestNodeFor(world, nowMs, volumeIds, primaryNodeId, (nodeId) =>
-    isFull(nodeId) ? NO_SPACE_REASON : oldDataConflict(state, volumes, nodeId),
+    isDiskFull(nodeId) ? NO_SPACE_REASON : oldDataConflict(state, volumes, nodeId),
   );
   if ("nodeId" in placement)
     return [...assignReplicaTo(placement.nodeId), ...setNoReplicaReason(state, volumeIds, undefined)];
@@ -142,8 +142,8 @@ export type ReplicaAction =
 
 /**
  * Returns the next action for a replica. `isAbandoned` means that a user has abandoned the primary data, so the replica
- * is no longer synced. `hasEmptyVolumes` does not mean that a volume is empty. It means that the last sync did not skip
- * empty volumes, as davit 0.2.0 did. A replica without this flag is synced immediately.
+ * is no longer synced. `hasEmptyVolumes` means that the last sync also covered any empty volumes. davit 0.2.0 skipped
+ * those, so a replica without this flag is synced immediately.
  */
 export function nextReplicaAction({ state, presence }: World, replica: VolumeReplica, nowMs: number): ReplicaAction {
   const canRunCommands = (id: NodeId): boolean =>

@@ -49,8 +49,8 @@ export function settingsOwnerOf(state: State, volume: Volume): string | undefine
 }
 
 /**
- * Returns the volume as it should be after `stack` is deployed. For an external volume or a folder volume, only the
- * backup and replica settings change.
+ * Returns the volume as it should be after `stack` is deployed. For an external volume or a folder volume (one that
+ * starts with the files of an uploaded folder), only the backup and replica settings change.
  */
 export function desiredVolume(state: State, stack: string, existing: Volume, spec: VolumeSpec): Unindexed<"volume"> {
   const { id, index: _index, createdAtMs, settingsStack, expiresAtMs, ...existingSpec } = existing;
@@ -67,7 +67,10 @@ export function desiredVolume(state: State, stack: string, existing: Volume, spe
   return isOwner || !hasBackupOrReplica(next) ? next : { ...next, settingsStack: stack };
 }
 
-/** True if a stack that does not own the volume may replace its settings with those in `spec`. */
+/**
+ * True if a stack that does not own the volume may replace its settings with those in `spec`. `settingsStack` is the
+ * stack that set the current settings, if that stack is not the owner.
+ */
 function canReplaceSettings(state: State, stack: string, existing: Volume, spec: VolumeSpec): boolean {
   // davit 0.2.0 did not record which stack configured the backups and the replica.
   const isConfiguringStackUnknown = existing.settingsStack === undefined && ownerOf(existing) === undefined;

@@ -84,7 +84,7 @@ export function moveVolume({ ref, node, unsuitableNodes, worldOf }: MoveInput): 
   };
 }
 
-/** Wraps a move command, so that it first deletes any old copies of the volumes on the target node. */
+/** Wraps a move command, so that it first deletes the volumes' stale data ("old copies") on the target node. */
 export function deletingOldCopies(move: Command<Volume>): Command<Volume> {
   return (state, context) => {
     const outcome = move(state, context);
@@ -193,11 +193,11 @@ function checkNodeCanCopy(
   { state, presence }: World,
   { id, name }: Node,
   prefix: string,
-  firstProtocol = FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS,
+  minimumProtocol = FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS,
 ): void {
   if (presence.get(id) !== "ready")
     throw new DavitError("unavailable", `${prefix}: ${name} does not answer`, { hint: "see davit node ls" });
-  if ((state.nodeStatus.get(id)?.protocol ?? 1) >= firstProtocol) return;
+  if ((state.nodeStatus.get(id)?.protocol ?? 1) >= minimumProtocol) return;
   throw new DavitError("not_supported", `${prefix}: the agent of ${name} is too old to copy data`, {
     hint: "run davit upgrade, then try again",
   });
@@ -279,7 +279,7 @@ export function importVolume(input: ImportInput): Command<Volume> {
   };
 }
 
-/** The next action for a transfer: copy the data, swap it into place, or wait. */
+/** The next action for a transfer. `activate` means to swap the copied data into place. */
 export type TransferAction =
   | { readonly kind: "copy" | "activate" | "wait" }
   /** The transfer can no longer complete. */
@@ -394,7 +394,7 @@ export function completeTransfer(id: VolumeTransfer["id"], keptNames: ReadonlyMa
     for (const volume of volumeIds.flatMap((volumeId) => state.volume.get(volumeId) ?? [])) {
       const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
       changeSet.change(from === undefined ? importedPin(pin, transfer) : movedPin(pin, from, transfer));
-      if (transfer.sourceVolume !== undefined) completeReactivation(state, changeSet, volume, transfer);
+      if (transfer.sourceVolume !== undefined) finishUndoingReplacement(state, changeSet, volume, transfer);
       const name = keptNames.get(volume.id);
       if (name !== undefined && !volumeExists(state, name))
         recordReplacedData(changeSet, volume, { id: newId(), name, nodeId: to, atMs: startedAtMs });
@@ -414,7 +414,7 @@ export function completeTransfer(id: VolumeTransfer["id"], keptNames: ReadonlyMa
  * Completes a transfer that brought back previously replaced data. Deletes the record of the volume that had preserved
  * that data (`sourceVolume`), and reassigns the volume to the target node if needed.
  */
-function completeReactivation(state: State, changeSet: ChangeSet, volume: Volume, transfer: VolumeTransfer): void {
+function finishUndoingReplacement(state: State, changeSet: ChangeSet, volume: Volume, transfer: VolumeTransfer): void {
   const { id, to, sourceVolume, startedAtMs } = transfer;
   for (const source of state.volume.values()) {
     if (source.name !== sourceVolume) continue;

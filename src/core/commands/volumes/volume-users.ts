@@ -6,8 +6,8 @@ import type { State } from "../../model/world.ts";
 import { specOf } from "../versions.ts";
 
 /**
- * True if the service's current version mounts the volume. Another stack can mount a per-replica volume by its full
- * name.
+ * True if the service's current version mounts the volume. A per-replica volume is normally mounted by the name of its
+ * template (`declaredName`). Another stack can also mount it by its own full name.
  */
 export function mountsVolume(state: State, service: Service, volume: Volume): boolean {
   return specOf(state, service).template.container.mounts.some(

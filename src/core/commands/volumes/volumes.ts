@@ -64,11 +64,11 @@ function isNeededAtCurrentScale({ mode }: Service, { replica }: Volume): boolean
  */
 function volumesToRemove(state: State, volume: Volume): readonly Volume[] {
   const templateVolume = [...state.volume.values()].find(({ name }) => name === volume.replica?.templateName);
-  const isLast =
+  const removesTemplate =
     templateVolume !== undefined &&
     perReplicaVolumesOf(state, templateVolume).length === 1 &&
     ![...state.service.values()].some((service) => mountsVolume(state, service, templateVolume));
-  return [volume, ...perReplicaVolumesOf(state, volume), ...(isLast ? [templateVolume] : [])];
+  return [volume, ...perReplicaVolumesOf(state, volume), ...(removesTemplate ? [templateVolume] : [])];
 }
 
 function removeSingleVolume(
@@ -177,18 +177,21 @@ export function forgetData({ ref, node: nodeRef, isConnected, companions = [] }:
       });
     const node = nodeRef === undefined ? undefined : findByNameOrId("node", state.node.values(), nodeRef);
     const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
+    // A volume on hold may not be used, because davit cannot tell where its newest data is. This command may override
+    // the hold, except in two cases: some nodes have not reported their volumes since the coordinator was restored
+    // (`awaitedNodes`), or an unknown host may have the data and the user has named no node.
     const needsNode = node === undefined && unknownHostsWithData(state, volume).length > 0;
     if (clusterOf(state).awaitedNodes !== undefined || needsNode) checkNotOnHold(state, volume, prefix);
     const cancellations =
       node === undefined
         ? []
         : cancelDeletionOn(state, volume.name, { nodeId: node.id, isConnected: isConnected(node.id) }, prefix);
-    const isInEffect =
+    const isAlreadyDone =
       deepEqual(pin.nodeIds, node === undefined ? [] : [node.id]) &&
       pin.createdOnNodeIds === undefined &&
       pin.conflict === undefined &&
       (node === undefined || pin.hasReplacedData === true);
-    if (cancellations.length === 0 && isInEffect) return unchanged(volume);
+    if (cancellations.length === 0 && isAlreadyDone) return unchanged(volume);
     const activeTask = findTaskOnOtherNode(state, volume, node?.id, isConnected);
     if (activeTask !== undefined) {
       const nodeName = state.node.get(activeTask.nodeId ?? "")?.name ?? "its node";
@@ -231,6 +234,7 @@ export function stopTasksOnOtherNodes(
 export type DataSwitch = {
   /** Undefined lets the scheduler choose a node without data of the volume. */
   readonly to: NodeId | undefined;
+  /** A new ID that marks the chosen data as the volume's newest. */
   readonly generation: string;
   readonly nowMs: number;
   /** True if the node is known to have the data. Otherwise a task creates an empty volume if there is none. */

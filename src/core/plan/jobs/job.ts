@@ -30,8 +30,9 @@ export function planJob(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRun
 }
 
 /**
- * Returns the initial state of a new job. `triggeringRuns` records the past successes of the jobs in its `after` list,
- * so that those successes trigger no run. `deploymentKey` identifies the last deployment that started a run.
+ * Returns the initial state of a new job. A job runs when the jobs in its `after` list succeed. `triggeringRuns` marks
+ * their past successes as handled, so that those trigger no run. `deploymentKey` identifies the last deployment that
+ * started a run.
  */
 function initialJobState({ view }: PlanBuilder, { service }: ServiceSnapshot, spec: JobSpec): JobState {
   const handledSuccesses = view.successesOf(spec.after);

@@ -31,7 +31,7 @@ export type SlotProgress = {
 
 /**
  * Starts as many slot updates as the policy allows now, and prepares the tasks of the next batch. If `isDue` is false,
- * tasks are only prepared. Returns true if any update started.
+ * the next batch may not start yet, so its tasks are only prepared. Returns true if any update started.
  */
 export function planBatch(
   builder: PlanBuilder,
@@ -68,8 +68,8 @@ class BatchBudget {
   #remainingStops: number;
   isUsed = false;
 
-  constructor(changes: number, stops: number) {
-    this.#remainingUpdates = changes;
+  constructor(updates: number, stops: number) {
+    this.#remainingUpdates = updates;
     this.#remainingStops = stops;
   }
 

@@ -24,7 +24,9 @@ const FAILABLE_STATES: ReadonlySet<RolloutState> = new Set([
   "watching",
 ]);
 
-/** Records new task failures, and fails the rollout if there are too many. Returns true if it added a step. */
+/**
+ * Records new task failures, and fails the rollout if there are too many. Returns true if it added a step to the plan.
+ */
 export function planFailures(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
@@ -64,6 +66,10 @@ function failedTasks(view: ClusterView, { tasks }: ServiceSnapshot, rollout: Rol
   );
 }
 
+/**
+ * Whether the task failed during this rollout. An older task counts only if the rollout updated its container in place
+ * (`resize`), and it failed after that.
+ */
 function hasFailedDuring(rollout: Rollout, { record, status, hasFailed }: EvaluatedTask): boolean {
   if (record.createdAtMs >= rollout.startedAtMs) return hasFailed;
   return (record.resize?.atMs ?? 0) >= rollout.startedAtMs && hasFailedSinceResize(record, status);

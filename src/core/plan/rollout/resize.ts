@@ -31,8 +31,8 @@ export function canResize(before: TaskTemplate, after: TaskTemplate): boolean {
 
 /**
  * Returns the slot's task if it can be resized in place and its node has room for the new size. `unresizedTo` is a
- * version whose limits the engine already refused. `force` counts forced restarts; a task that predates the latest one
- * is not resized.
+ * version whose limits the engine already refused. `force` counts the forced restarts of the service. A task that was
+ * created before the latest forced restart is not resized.
  */
 export function resizableTask(
   view: ClusterView,

@@ -13,9 +13,9 @@ import { isCurrentRollout, type TaskSets } from "./task-sets.ts";
 import { planSwitched, planTrial } from "./trial.ts";
 
 /**
- * Plans the next steps of a rollout. `taskSets` holds the tasks of both versions while they run side by side. The state
- * "trial" is the canary or preview phase, "switched" follows the blue-green switch, and "watching" is the monitor
- * period.
+ * Plans the next steps of a rollout. `taskSets` holds the tasks of both versions while they run side by side. In the
+ * state "trial", new tasks run beside the old ones until they are promoted. The state "switched" follows the blue-green
+ * switch, and "watching" is the monitor period.
  */
 export function planRollout(
   builder: PlanBuilder,
@@ -212,7 +212,7 @@ function finishMonitoring(
 
 /**
  * Completes the rollout. The version becomes stable if it had no failures except those that a user dismissed by
- * resuming.
+ * resuming. The version of a first deployment becomes stable in any case.
  */
 function complete(
   builder: PlanBuilder,

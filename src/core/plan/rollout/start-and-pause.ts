@@ -12,7 +12,8 @@ import { isCarriedOver, isCurrentRollout } from "./task-sets.ts";
 export function startRollout(snapshot: ServiceSnapshot, nowMs: number): Rollout {
   const { service, rollout } = snapshot;
   if (runsBothVersions(rollout) && !isCurrentRollout(snapshot) && isCarriedOver(snapshot, rollout)) {
-    // A trial restarts its timers, because the new change may configure other durations.
+    // The new change needs the same tasks, so the current rollout continues. A trial restarts its timers, because the
+    // new change may configure other durations.
     const { handledRequests: _handledRequests, healthySinceMs: _since, ...rest } = rollout;
     const progress = { done: 0, total: 0, ...rollout.progress, atMs: nowMs };
     return { ...rest, toVersion: service.version, message: service.changeReason, progress };

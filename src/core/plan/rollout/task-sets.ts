@@ -20,7 +20,7 @@ export type TaskSets = {
   readonly surplus: readonly EvaluatedTask[];
 };
 
-/** Whether the rollout is for the current version, and not for an earlier change. */
+/** Whether the rollout is for the current version, and not for an earlier change. `force` counts forced updates. */
 export function isCurrentRollout({ service, rollout }: ServiceSnapshot): boolean {
   return rollout?.toVersion === service.version && rollout.force === service.force;
 }
@@ -148,7 +148,7 @@ export function planSuperseded(builder: PlanBuilder, snapshot: ServiceSnapshot, 
   }
 }
 
-/** Whether the newer change needs the same tasks, so that the rollout continues in its "trial" or "switched" state. */
+/** Whether the newer change needs the same tasks, so that the rollout continues in its "trial" or "switched" phase. */
 export function isCarriedOver({ service, version, versionOf }: ServiceSnapshot, rollout: Rollout): boolean {
   const hasSameTemplate = versionOf(rollout.toVersion)?.templateHash === version.templateHash;
   if (!hasSameTemplate || service.force !== rollout.force || service.isRollback) return false;

@@ -24,7 +24,8 @@ export function planTrial(
     return;
   }
   const workingCount = workingSlots(newSlots).length;
-  // There are no slots for new tasks while all nodes are lost, so the trial waits.
+  // A slot is the place of one of the service's tasks. While all nodes are lost, `newSlots` is empty although the
+  // service should have tasks. The trial must then wait instead of promoting.
   const expectsTasks =
     oldSlots.length > 0 || snapshot.tasks.some(({ record, isCurrent }) => record.desired === "running" && isCurrent);
   if (workingCount < newSlots.length || (newSlots.length === 0 && expectsTasks)) {

@@ -152,6 +152,7 @@ class ServiceActivator {
     );
   }
 
+  /** Whether connections are held because the service has no endpoint. */
   get isWaiting(): boolean {
     return this.#heldConnections.size > 0 && this.#endpoints.length === 0;
   }
@@ -243,7 +244,7 @@ class ServiceActivator {
     connection.socket.resetAndDestroy();
   }
 
-  /** Proxies held connections to endpoints, up to the concurrency limit. */
+  /** Proxies held connections to endpoints, until `MAX_AWAITING_RESPONSE` connections are waiting for a response. */
   #release(): void {
     for (const connection of this.#heldConnections) {
       if (this.#endpoints.length === 0 || this.#awaitingResponse >= MAX_AWAITING_RESPONSE) return;
@@ -257,10 +258,10 @@ class ServiceActivator {
     if (host === undefined || socket.destroyed) return void socket.destroy();
     this.#awaitingResponse += 1;
     const upstream = connect({ host, port, allowHalfOpen: true, noDelay: true });
-    let isDone = false;
+    let hasStoppedAwaiting = false;
     const stopAwaiting = (): void => {
-      if (isDone) return;
-      isDone = true;
+      if (hasStoppedAwaiting) return;
+      hasStoppedAwaiting = true;
       responseTimer.cancel();
       this.#awaitingResponse -= 1;
       this.#release();

@@ -125,8 +125,8 @@ type SendQuery = (
 ) => Promise<() => void>;
 
 /**
- * Queries a server whose address has a zone (`fe80::1%eth0`). Bun cannot connect a socket to such an address, so the
- * sender of the response is checked here.
+ * Queries a server whose IPv6 address names an interface (`fe80::1%eth0`). Bun cannot connect a socket to such an
+ * address, so the sender of the response is checked here.
  */
 const queryScopedAddress: SendQuery = async (server, port, query, onMessage, onFailure) => {
   const socket = await Bun.udpSocket({

@@ -73,7 +73,8 @@ export class Responder {
       return { kind: "reply", bytes, isNegative: cached.isNegative };
     }
     const response = respond(this.#zone, client, query, transport);
-    // Responses with several records are not cached, because their order rotates.
+    // Responses with several records are not cached, because their order rotates. Byte 7 is the low byte of the number
+    // of answer records.
     if (response.kind !== "reply" || (response.bytes[7] ?? 2) > 1) return response;
     if (this.#cache.size >= MAX_CACHED_RESPONSES) this.#cache.clear();
     this.#cache.set(key, { bytes: Buffer.from(response.bytes), isNegative: response.isNegative });
@@ -83,6 +84,7 @@ export class Responder {
 
 /** Builds the response to one query. Responses over TCP are never truncated. */
 export function respond(zone: Zone, client: DnsClient, query: Uint8Array, transport: "udp" | "tcp"): Response {
+  // Drop a packet that is too short, or that is itself a response (bit 0x80).
   if (query.length < HEADER_BYTES || ((query[2] ?? 0) & 0x80) !== 0) return { kind: "drop" };
   let packet: DecodedPacket;
   try {

@@ -97,8 +97,8 @@ export class Zone {
   answer(client: DnsClient, name: string, type: string): ZoneAnswer {
     if (name.endsWith(REVERSE_SUFFIX)) return this.#answerReverse(client, name, type);
     if (name.startsWith("_")) return this.#answerSrv(client, name, type);
-    const { label, wantsTasks, slot } = splitName(name);
-    const services = this.#visibleServices(client, label);
+    const { label: baseName, wantsTasks, slot } = splitName(name);
+    const services = this.#visibleServices(client, baseName);
     if (services !== undefined && services.length > 0) {
       const targets = services.flatMap((service) => this.#addresses(service, wantsTasks, slot));
       if (slot !== undefined && targets.length === 0) return ABSENT;
@@ -107,15 +107,15 @@ export class Zone {
     }
     // Cluster names are not forwarded, so they do not leak. Names without a dot are not forwarded either, because they
     // mean nothing outside the cluster.
-    return services !== undefined || !label.includes(".") ? ABSENT : { kind: "unknown" };
+    return services !== undefined || !baseName.includes(".") ? ABSENT : { kind: "unknown" };
   }
 
   /**
    * Returns the services that a name refers to for this client: undefined if no service has the name, and an empty list
    * if the client may not see any of them. The client's links take precedence, then the services in its own stack.
    */
-  #visibleServices(client: DnsClient, label: string): readonly ServiceRoutes[] | undefined {
-    const entries = this.#entries.get(linkedName(client, label) ?? label);
+  #visibleServices(client: DnsClient, baseName: string): readonly ServiceRoutes[] | undefined {
+    const entries = this.#entries.get(linkedName(client, baseName) ?? baseName);
     if (entries === undefined) return undefined;
     const visibleEntries = entries.filter((entry) => canResolve(client, entry));
     // A container name can also be a public domain name, which other clients must still be able to resolve.
@@ -142,9 +142,9 @@ export class Zone {
   #answerSrv(client: DnsClient, name: string, type: string): ZoneAnswer {
     const [, portName = "", protocol = ""] = /^_([^._][^.]*)\._(tcp|udp)\./.exec(name) ?? [];
     const serviceName = name.replace(/^(_[^.]*\.)+/, "");
-    const { label, wantsTasks, slot } = splitName(serviceName);
-    const services = this.#visibleServices(client, label);
-    if (services === undefined && label.includes(".")) return { kind: "unknown" };
+    const { label: baseName, wantsTasks, slot } = splitName(serviceName);
+    const services = this.#visibleServices(client, baseName);
+    if (services === undefined && baseName.includes(".")) return { kind: "unknown" };
     const records: ZoneRecord[] = [];
     const additional: ZoneRecord[] = [];
     for (const service of services ?? []) {
@@ -217,9 +217,9 @@ function canResolve(client: DnsClient, { service, network }: NameEntry): boolean
 }
 
 /** Returns the full name of the service that the client's `links` map this name to. */
-function linkedName(client: DnsClient, label: string): string | undefined {
+function linkedName(client: DnsClient, baseName: string): string | undefined {
   const links = client.kind === "task" ? (client.service.links ?? []) : [];
-  return links.find(({ name }) => name.toLowerCase() === label)?.service.toLowerCase();
+  return links.find(({ name }) => name.toLowerCase() === baseName)?.service.toLowerCase();
 }
 
 function addressRecords(name: string, addresses: readonly string[]): readonly ZoneRecord[] {

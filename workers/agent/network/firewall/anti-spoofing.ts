@@ -1,6 +1,6 @@
 // Stops containers from using each other's addresses. It lists the bridge's ports, asks Docker which container each new
-// port belongs to, and adds anti-spoofing rules for that port. A port stays unrestricted while it cannot be identified
-// or Docker does not respond.
+// port belongs to, and adds anti-spoofing rules for that port. A port here is a network interface on the bridge, not a
+// TCP or UDP port. A port stays unrestricted while it cannot be identified or Docker does not respond.
 
 import { reasonOf } from "../../../../src/core/model/errors.ts";
 import type { NetworkMember } from "../../../../src/ports/container-engine.ts";

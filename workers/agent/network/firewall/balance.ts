@@ -22,8 +22,8 @@ export type BalanceRule = { readonly condition: string; readonly target: string 
 
 /**
  * Returns the rules in order. `endpoints` is a non-empty result of `activeEndpoints`. `port`, if given, is appended to
- * each target. The last rule matches every packet, because a packet that matches no rule would be rejected. That could
- * happen while rules are being replaced: the kernel then empties the nftables maps in those rules.
+ * each target. The last rule uses no nftables map and matches every packet. The kernel empties the maps of rules that
+ * are being replaced, so without that rule a packet could match nothing and be rejected.
  */
 export function balanceRules(
   endpoints: readonly Endpoint[],

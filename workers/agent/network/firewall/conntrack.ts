@@ -1,7 +1,7 @@
 // Reads and edits the kernel's connection tracking table with the `conntrack` program. This module counts the open
-// connections to a container and deletes the entries of removed containers. An endpoint may also still exist but get no
-// new connections. Then only its UDP flows and unanswered TCP attempts are deleted, so that the client's next packet is
-// load-balanced again. Otherwise a UDP flow would last as long as the client keeps sending.
+// connections to a container and deletes the entries of removed containers. A container that still exists but gets no
+// new connections is a stale endpoint. Only its UDP flows and unanswered TCP attempts are deleted, so that the client's
+// next packet is load-balanced again. Otherwise a UDP flow would last as long as the client keeps sending.
 
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";
@@ -80,7 +80,7 @@ export function parseConnections(output: string): readonly Connection[] {
 
 /**
  * Returns the sorted addresses of stale endpoints. Such an endpoint receives no new connections, but still has
- * connections that this node has balanced.
+ * connections that this node has balanced. `view.activations` are the agent's listeners for scale-to-zero services.
  */
 export function staleEndpoints(connections: readonly Connection[], view: NetworkView): readonly string[] {
   const activeAddresses = new Set([

@@ -48,6 +48,7 @@ const LOCK_WAIT_ARGS = ["-w", "5"] as const;
  * chain and so drops nothing.
  */
 export function planDockerAcceptRules(firewall: DockerFirewall): DockerAcceptPlan {
+  // If the bridge's mode accepts all packets, Docker's chain has a rule with the comment "UNPROTECTED".
   if (firewall.bridgeChain !== undefined && !firewall.bridgeChain.includes("UNPROTECTED")) return { kind: "newBridge" };
   const commands = programsOf(firewall.dockerUser)
     .filter((program) => !hasReachableRule(firewall.dockerUser[program] ?? ""))
@@ -57,7 +58,7 @@ export function planDockerAcceptRules(firewall: DockerFirewall): DockerAcceptPla
         : []),
       [program, ...LOCK_WAIT_ARGS, "-I", "DOCKER-USER", ...ACCEPT_MARK_RULE],
     ]);
-  return { kind: "rules", commands: [...commands, ...planDirectAccept(firewall.prerouting)] };
+  return { kind: "rules", commands: [...commands, ...planPeerAcceptRules(firewall.prerouting)] };
 }
 
 /**
@@ -65,7 +66,7 @@ export function planDockerAcceptRules(firewall: DockerFirewall): DockerAcceptPla
  * through its bridge or the bridge's mode allows them. A bridge from an older Docker lacks that mode and stays in use
  * after a Docker upgrade.
  */
-function planDirectAccept(prerouting: OutputByProgram): readonly (readonly string[])[] {
+function planPeerAcceptRules(prerouting: OutputByProgram): readonly (readonly string[])[] {
   return programsOf(prerouting).flatMap((program) => {
     const rules = (prerouting[program] ?? "").split("\n");
     const dropIndex = rules.findIndex((rule) => rule.includes(`! -i ${BRIDGE} -j DROP`));

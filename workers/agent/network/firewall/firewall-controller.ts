@@ -83,10 +83,12 @@ export class FirewallController implements NetworkController {
     this.#deps = deps;
   }
 
+  /** A problem that is reported, but blocks nothing. */
   get error(): string | undefined {
     return this.#forwardingFault ?? this.#deps.antiSpoofing.error;
   }
 
+  /** A problem so serious that the controller does not work at all. */
   get failure(): string | undefined {
     return this.#forwardingFault;
   }
@@ -190,6 +192,7 @@ export class FirewallController implements NetworkController {
     const difference = this.#appliedRules === undefined ? undefined : renderDifference(this.#appliedRules, nextRules);
     if (difference === "" && (await this.#tableExists())) return;
     this.#appliedRules = undefined;
+    // Undefined means that the difference was loaded. "" means that there was none to load, so a full reload follows.
     const differenceError = difference === undefined || difference === "" ? "" : await host.load(difference);
     if (differenceError !== undefined) {
       if (differenceError !== "")

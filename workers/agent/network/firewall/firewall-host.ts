@@ -24,7 +24,7 @@ export interface FirewallHost {
    */
   prepareLinks(addresses: NodeAddresses, hasBridge: boolean): Promise<void>;
   removeServiceRoute(): Promise<void>;
-  /** Sets the containers' bridge up if it is down although containers use it. Returns whether it was down. */
+  /** Brings the containers' bridge up if it is down although containers use it. Returns whether it was down. */
   setBridgeUp(): Promise<boolean>;
   /** Enables hairpin mode on every bridge port. */
   setHairpin(): Promise<void>;

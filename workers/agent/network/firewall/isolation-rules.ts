@@ -49,8 +49,8 @@ export function finalChains(addresses: NodeAddresses): readonly (readonly [strin
 
 /**
  * Returns the filter chains. `check_source` checks source addresses, `judge` filters forwarded traffic, and `host_door`
- * filters traffic to the host itself. The map `narrowed` holds the destinations that have an access policy. The map
- * `senders` holds each container's rules for outgoing traffic.
+ * filters traffic to the host itself. `guard_own` filters traffic that the host sends. The map `narrowed` holds the
+ * destinations that have an access policy. The map `senders` holds each container's rules for outgoing traffic.
  */
 export function isolationChains(
   addresses: NodeAddresses,

@@ -8,8 +8,8 @@ import { BRIDGE } from "../../plan/types.ts";
 import { FIREWALL_TABLE } from "./names.ts";
 
 /**
- * The debounce delay, because events arrive in bursts. If they continue, the callback still runs after the maximum
- * delay.
+ * Events arrive in bursts, so `onChange` is called only after this long without a new event. If events keep arriving,
+ * it is called `MAX_DELAY_MS` after the first one.
  */
 const DEBOUNCE_MS = 100;
 const MAX_DELAY_MS = 500;

@@ -84,7 +84,10 @@ export class LinuxHost implements FirewallHost {
     await this.#run(["ip", "-4", "route", "flush", "proto", String(SERVICE_ROUTE_PROTOCOL)]);
   }
 
-  /** A bridge without ports is left alone, because Docker may be creating or removing it. */
+  /**
+   * Sets the bridge up if it is down, and returns whether it did. A bridge without ports (attached interfaces) is left
+   * alone, because Docker may be creating or removing it.
+   */
   async setBridgeUp(): Promise<boolean> {
     const flags = await readKernelFile(`/sys/class/net/${BRIDGE}/flags`);
     if (flags === undefined || (Number(flags) & LINK_UP_FLAG) !== 0) return false;
@@ -190,6 +193,7 @@ async function readKernelFile(path: string): Promise<string | undefined> {
   );
 }
 
+/** Returns undefined on success, otherwise the error message. */
 async function writeKernelFile(path: string, value: string): Promise<string | undefined> {
   return await writeFile(path, value).then(() => undefined, reasonOf);
 }

@@ -25,6 +25,7 @@ export type NodeAddresses = {
   /** The first address of the node's subnet. It belongs to the bridge, and the resolver listens on it. */
   readonly gateway: string;
   readonly subnet: string;
+  /** The cluster's address pool. */
   readonly pool: string;
   readonly servicePool: string;
   /** The addresses that the nodes themselves use inside the pool: mesh addresses and gateways. */
@@ -74,8 +75,8 @@ export function nodeAddresses(view: NetworkView, facts: HostFacts): NodeAddresse
 }
 
 /**
- * Maximum length of an object name; the kernel allows 255 characters. A longer name is truncated and gets a hash of the
- * full name as a suffix.
+ * An object name that is longer than this is cut to this length, and a hash of the full name is appended. The result
+ * stays below the kernel's limit of 255 characters.
  */
 const MAX_NAME_LENGTH = 200;
 

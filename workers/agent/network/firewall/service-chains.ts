@@ -1,7 +1,8 @@
 // Plans the nftables chains that load-balance connections to a service's endpoints. There is one chain per service
 // address (for containers and the host) and one per published port (on all host addresses); verdict maps select the
 // chain. A service without endpoints gets no chain, so its connections are rejected. If the service is scaled to zero,
-// they go to the activator instead, which holds them until a task is ready. Pure.
+// they go to the activator instead. The activator is a listener in the agent that holds them until a task is ready.
+// Pure.
 
 import { bindablePorts, isAnyAddress, type PublishedPort } from "../../../../src/core/model/published-port.ts";
 import type { Endpoint, ServiceRoutes } from "../../../../src/core/model/routes.ts";
@@ -71,8 +72,8 @@ export function planServiceChains(view: NetworkView): ServiceChains {
 }
 
 /**
- * Skips NAT for a container that shares no network with the service. The connection then still has the service address
- * as its destination, and is rejected there. Rejecting it after NAT would be less clean.
+ * Skips NAT for a container that shares no network with the service. The connection then keeps the service address as
+ * its destination, so it is rejected. That is cleaner than rejecting it after NAT.
  */
 function skipNonMembers(service: ServiceRoutes): readonly string[] {
   const notInAnyNetwork = service.networks.map(({ network }) => `ip saddr != @${networkSetName(network)}`);

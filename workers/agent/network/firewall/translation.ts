@@ -9,12 +9,14 @@ import { PUBLISHED_PORT_RULES, SERVICE_ADDRESS_RULE } from "./service-chains.ts"
 import { hex, CLUSTER_LINKS, type NodeAddresses } from "./rule-inputs.ts";
 import type { Chain } from "./ruleset.ts";
 
+/** Matches connections that entered the cluster through a published port of this node. */
 const MATCH_ENTERED_HERE = `ct mark & ${hex(PUBLISHED_MARK)} != 0`;
 
 /**
  * Returns the base chains in the order in which a packet passes them. Two chains record a connection's entry node:
  * `part_entries` as a conntrack zone, and `mark_entries` as a mark. `enter` does destination NAT for incoming
- * connections, and `enter_here` does it for connections that the host itself opens. `leave` does source NAT.
+ * connections, and `enter_here` does it for connections that the host itself opens. `mark_published` marks the packets
+ * that clients send to a published port of this node. `leave` does source NAT.
  */
 export function translationChains(addresses: NodeAddresses): readonly (readonly [string, Chain])[] {
   const { pool } = addresses;

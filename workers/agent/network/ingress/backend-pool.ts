@@ -1,7 +1,7 @@
 // Assigns the proxy's backends to routes. HAProxy cannot add backends at run time, so spare backends are kept ready for
 // routes with default options. A route needs a new backend if no spare is left, if it has its own options, or if it
-// needs more servers. That requires a reload. A backend's name identifies its configuration, so a running backend with
-// that name is always up to date. Pure.
+// needs more servers. A new backend requires a reload. A backend's name identifies its configuration, so a running
+// backend with that name is always up to date. Pure.
 
 import type { BackendInput } from "./render-backend.ts";
 

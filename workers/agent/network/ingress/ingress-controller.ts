@@ -1,6 +1,7 @@
 // Manages the node's ingress proxy (HAProxy). It writes the proxy's files, runs the proxy while there are HTTP routes
 // or ACME challenges, and applies changes at run time. Changes that need a reload are applied at most once a minute. A
-// problem with one route, one certificate or the host's ports is reported and blocks nothing else.
+// problem with one route, one certificate or the host's ports is reported and blocks nothing else. HAProxy cannot add
+// backends at run time, so routes get them from a backend pool that includes spare ones.
 
 import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import type { Log } from "../../../../src/ports/log.ts";
@@ -79,7 +80,7 @@ export class IngressController implements NetworkController {
   #startError: string | undefined;
   #pool: BackendPool | undefined;
   #reloadedAtMs: number | undefined;
-  #openedAtMs = Number.NEGATIVE_INFINITY;
+  #portsOpenedAtMs = Number.NEGATIVE_INFINITY;
   /** Why the host's firewall may be blocking clients. */
   #firewallProblem: string | undefined;
   #reloadTimer: Timer | undefined;
@@ -131,6 +132,7 @@ export class IngressController implements NetworkController {
     const busySamples = [...samples].filter(
       ([key, { open, counts }]) => open > 0 || counts.requests > (previousSamples.get(key)?.counts.requests ?? 0),
     );
+    // A sample's key is "WORKER/BACKEND".
     const backends = new Set(busySamples.map(([key]) => key.slice(key.indexOf("/") + 1)));
     const routes = new Set(pool.backends.flatMap(({ name, route }) => (backends.has(name) ? (route ?? []) : [])));
     const activeRoutes = proxyConfig(view).routes.filter(
@@ -173,12 +175,16 @@ export class IngressController implements NetworkController {
       const workers = await this.#proxy.workers();
       if (workers === undefined) return;
       const samples = await this.#proxy.samples(workers);
-      const services = new Map(
+      const serviceByRoute = new Map(
         view.ingress.flatMap(({ serviceId, routes }) => routes.map((spec) => [routeKey(spec), serviceId])),
       );
-      const routes = new Map(pool.backends.map(({ name, route }) => [name, route]));
-      const ids = new Set<string>((this.#view ?? view).ingress.map(({ serviceId }) => serviceId));
-      await this.#counters.addSamples(samples, (backend) => services.get(routes.get(backend) ?? ""), ids);
+      const routeByBackend = new Map(pool.backends.map(({ name, route }) => [name, route]));
+      const serviceIds = new Set<string>((this.#view ?? view).ingress.map(({ serviceId }) => serviceId));
+      await this.#counters.addSamples(
+        samples,
+        (backend) => serviceByRoute.get(routeByBackend.get(backend) ?? ""),
+        serviceIds,
+      );
     } catch (error) {
       this.#logSampleError(error);
     }
@@ -219,8 +225,8 @@ export class IngressController implements NetworkController {
    */
   async #openPorts(): Promise<void> {
     const nowMs = this.#context.clock.bootMs();
-    if (nowMs >= this.#openedAtMs + OPEN_PORTS_INTERVAL_MS) {
-      this.#openedAtMs = nowMs;
+    if (nowMs >= this.#portsOpenedAtMs + OPEN_PORTS_INTERVAL_MS) {
+      this.#portsOpenedAtMs = nowMs;
       this.#firewallProblem = await this.#context.unit.openPorts();
     }
     if (this.#firewallProblem !== undefined) this.#addProblem(this.#firewallProblem);
@@ -387,7 +393,7 @@ export class IngressController implements NetworkController {
     this.#sampleTimer?.cancel();
     this.#servedView = undefined;
     await this.#context.unit.remove();
-    this.#openedAtMs = Number.NEGATIVE_INFINITY;
+    this.#portsOpenedAtMs = Number.NEGATIVE_INFINITY;
     await this.#context.files.clear();
     await this.#counters.clear();
     this.#rejectedConfig.clear();

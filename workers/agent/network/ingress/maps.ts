@@ -1,6 +1,7 @@
 // Builds HAProxy's lookup maps, in memory and as files: host and path to backend, and ACME challenge path to response.
 // A route's value has three parts: the backend, flags, and the service name for the log. The flags are +r (redirect to
-// HTTPS), +m (maintenance), +l (access log) and +t (TLS passthrough by SNI). Pure.
+// HTTPS), +m (maintenance), +l (access log) and +t (TLS passthrough by SNI). The flags part always starts with "-",
+// even if there are no flags. Pure.
 
 import { CHALLENGE_PATH } from "./render-config.ts";
 import type { ProxyConfig, ProxyRoute } from "./proxy-config.ts";

@@ -3,6 +3,7 @@
 import type { TrafficCounts, TrafficStats } from "../../../../src/core/model/traffic-stats.ts";
 import type { ProxyMap } from "./maps.ts";
 
+/** A server entry of an HAProxy backend. */
 export type ServerSlot = {
   readonly name: string;
   /** 0.0.0.0 if the slot has never been used. */

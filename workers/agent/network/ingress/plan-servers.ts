@@ -1,5 +1,5 @@
-// Plans the HAProxy runtime commands that turn a worker's current servers into the desired servers. New servers are
-// enabled before old servers are disabled, and a disabled server finishes its open requests. Pure.
+// Plans the HAProxy runtime commands that turn the current servers of an HAProxy process into the desired servers. New
+// servers are enabled before old servers are disabled, and a disabled server finishes its open requests. Pure.
 
 import { HTTPS_BACKEND } from "./render-config.ts";
 import type { Connections, RunningServers, ServerSlot } from "./parse-runtime.ts";

@@ -37,10 +37,10 @@ const DEFAULT_MAINTENANCE_PAGE =
 const HEALTH_CHECK_OPTIONS =
   "check inter 10s fastinter 1s downinter 2s rise 1 fall 10 observe layer4 error-limit 3 on-error fastinter";
 
-/** The input for spare backends and for routes without options. */
+/** The input for routes without options, and for spare backends, which are kept ready for such routes. */
 export const DEFAULT_BACKEND_INPUT: BackendInput = { options: {}, path: "/", isTls: false, route: "" };
 
-/** Returns the backend input for a route. */
+/** Returns the backend input for a route. `needsReload` is true if the route has options of its own. */
 export function backendInput({ spec, key }: Pick<ProxyRoute, "spec" | "key">): BackendInput {
   return needsReload(spec)
     ? { options: spec, path: spec.path, isTls: spec.tls !== "off", route: key }
@@ -111,7 +111,10 @@ function toInteger(amount: number): number {
   return Math.round(amount);
 }
 
-/** Renders access control. It comes first, so that a denied client learns nothing else about the route. */
+/**
+ * Renders access control. It comes first, so that a denied client learns nothing else about the route. `@users` is a
+ * placeholder that is later replaced with the name of the backend's user list.
+ */
 function renderAccessRules({ allow, deny, users }: IngressOptions): readonly string[] {
   return [
     ...renderAddressRules("http-request deny deny_status 403", allow, deny),

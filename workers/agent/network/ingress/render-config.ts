@@ -43,7 +43,8 @@ const httpsSocket = (runtimeDirectory: string): string => `unix@${runtimeDirecto
 const INTERNAL_HOP_TIMEOUT = "24d";
 /**
  * The number of reloads after which an old worker and its connections are stopped. Reloads are at least a minute apart.
- * There is no time limit, because it would cut a long-lived database connection an hour after an unrelated change.
+ * Old workers have no time limit. A limit of an hour, for example, would cut a long-lived database connection an hour
+ * after an unrelated change.
  */
 const MAX_WORKER_RELOADS = 60;
 /**

@@ -64,7 +64,9 @@ export class RunningProxy {
     this.#paths = paths;
   }
 
-  /** Returns the proxy's workers, or undefined if it is not running. Rejects if it runs but does not respond. */
+  /**
+   * Returns the proxy's worker processes, or undefined if it is not running. Rejects if it runs but does not respond.
+   */
   async workers(): Promise<Workers | undefined> {
     const output = await this.#socket.send(MASTER, "show proc").catch((error: unknown) => {
       if (isNotRunning(error)) return undefined;

@@ -1,6 +1,7 @@
 // Computes the `ip -batch` and `bridge -batch` commands that turn the kernel's mesh state into the planned state. The
 // lists are empty if nothing differs. For an empty state, the commands create the whole mesh; the mesh's systemd unit
-// uses those to start without the agent. Pure.
+// uses those to start without the agent. `state.mesh` is the WireGuard interface, and `state.tunnel` is the VXLAN
+// interface. Pure.
 
 import { FIRST_RULE, LAST_RULE, MESH_LINK, ROUTE_PROTOCOL, TUNNEL_ID, TUNNEL_LINK, TUNNEL_PORT } from "./names.ts";
 import type { MeshPlan } from "./plan-mesh.ts";
@@ -90,8 +91,8 @@ function tunnelChanges({ tunnel }: MeshPlan, state: LinkState | undefined): read
   const setCommand = `link set ${TUNNEL_LINK} address ${tunnel.address} mtu ${tunnel.mtu} up`;
   if (state === undefined)
     return [
-      // No IPv6 addresses, because the tunnel has no IPv6 neighbours.
       `link add ${TUNNEL_LINK} type vxlan id ${TUNNEL_ID} dstport ${TUNNEL_PORT} nolearning`,
+      // The tunnel gets no IPv6 address, because it has no IPv6 neighbours.
       `link set ${TUNNEL_LINK} addrgenmode none`,
       setCommand,
     ];

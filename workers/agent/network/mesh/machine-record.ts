@@ -7,6 +7,7 @@
 import { readFile } from "node:fs/promises";
 import { readIfExists, writeIfChanged } from "./files.ts";
 
+/** A network interface. `address` is its MAC address, and `addresses` are its IPv4 addresses in CIDR notation. */
 export type HostLink = { readonly address: string; readonly addresses: readonly string[] };
 
 export type Machine = {
@@ -47,12 +48,12 @@ export async function checkMachine(
   if (isCoordinatorConnected || recordedIds.length === 0) {
     const uplinks = machine.uplinks.flatMap((name) => machine.links.get(name) ?? []);
     if (uplinks.length === 0) return undefined;
-    await writeLines(addressesFile, addressesOf(uplinks));
+    await writeLines(addressesFile, ipAddressesOf(uplinks));
     await writeLines(idsFile, machine.firmwareId === undefined ? macAddressesOf(uplinks) : [machine.firmwareId]);
     return undefined;
   }
   const links = [...machine.links.values()];
-  const current = new Set([machine.firmwareId, ...macAddressesOf(links), ...addressesOf(links)]);
+  const current = new Set([machine.firmwareId, ...macAddressesOf(links), ...ipAddressesOf(links)]);
   if ([...recordedIds, ...(await readLines(addressesFile))].some((value) => current.has(value))) return undefined;
   return (
     "this disk now runs on another machine with another address, so the host stays out of the mesh. " +
@@ -64,7 +65,7 @@ function macAddressesOf(links: readonly HostLink[]): readonly string[] {
   return links.map(({ address }) => address).filter((address) => !NO_MAC_ADDRESS.test(address));
 }
 
-function addressesOf(links: readonly HostLink[]): readonly string[] {
+function ipAddressesOf(links: readonly HostLink[]): readonly string[] {
   return links.flatMap(({ addresses }) => addresses.map((cidr) => cidr.split("/")[0] ?? ""));
 }
 

@@ -149,15 +149,19 @@ export class MeshController implements NetworkController {
     }
   }
 
+  /**
+   * Reads facts about the underlay, which is the hosts' own network. `uplinks` are the interfaces that lead to the
+   * peers.
+   */
   async #readUnderlay(
     mesh: MeshRoutes,
     state: HostState,
   ): Promise<{ readonly underlay: Underlay; readonly uplinks: readonly string[] }> {
     const endpoints = await this.#endpointResolver.resolveAll(mesh.nodes);
     const addresses = [...endpoints.values()].filter((address) => !state.hostAddresses.has(address));
-    const filter = await readFile("/proc/sys/net/ipv4/conf/all/rp_filter", "utf8");
+    const rpFilter = await readFile("/proc/sys/net/ipv4/conf/all/rp_filter", "utf8");
     const uplinks = await findUplinks(this.#deps.run, addresses);
-    const underlay = { endpoints, linkMtu: linkMtu(uplinks, state.mtuOf), reversePathFilter: Number(filter) };
+    const underlay = { endpoints, linkMtu: linkMtu(uplinks, state.mtuOf), reversePathFilter: Number(rpFilter) };
     return { underlay, uplinks };
   }
 
@@ -169,16 +173,16 @@ export class MeshController implements NetworkController {
   ): Promise<boolean> {
     const { run, directory, wireguardDirectory, unitDirectory, keyPath } = this.#deps;
     const publicKey = ensureMeshKey(keyPath);
-    const config = `${wireguardDirectory}/wireguard.conf`;
+    const configPath = `${wireguardDirectory}/wireguard.conf`;
     const isNewConfig = await writeIfChanged(
-      config,
+      configPath,
       renderWireguard(wireguard, (await readFile(keyPath, "utf8")).trim()),
     );
     for (const [name, text] of Object.entries(renderSetupFiles(planMeshCommands(plan, EMPTY_STATE))))
       await writeIfChanged(`${directory}/${name}`, text);
     const isNewUnit = await writeIfChanged(
       `${unitDirectory}/${WIREGUARD_UNIT_NAME}`,
-      renderUnit(directory, config),
+      renderUnit(directory, configPath),
       0o644,
     );
     if (isNewUnit) {
@@ -192,7 +196,7 @@ export class MeshController implements NetworkController {
     const linkExists = state.mesh !== undefined;
     if (!linkExists) await this.#startLink();
     if (!linkExists || isNewConfig || differsFromPlan(wireguard, publicKey, state.wireguard))
-      await mustRun(run, ACTION, ["wg", "syncconf", MESH_LINK, config]);
+      await mustRun(run, ACTION, ["wg", "syncconf", MESH_LINK, configPath]);
     return !linkExists;
   }
 

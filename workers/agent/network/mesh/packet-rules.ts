@@ -5,7 +5,10 @@ import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
 import { MESH_LINK, MESH_TABLE, TUNNEL_LINK, TUNNEL_PORT } from "./names.ts";
 import type { Underlay } from "./plan-mesh.ts";
 
-/** Returns input for `nft -f` that replaces the whole table atomically. */
+/**
+ * Returns input for `nft -f` that replaces the whole table atomically. `underlay.endpoints` has the peers' addresses in
+ * the host network that carries the mesh.
+ */
 export function renderPacketRules(mesh: MeshRoutes, nodeId: string, underlay: Underlay): string {
   const peers = mesh.nodes.flatMap((node) =>
     node.nodeId === nodeId ? [] : [underlay.endpoints.get(node.nodeId) ?? []].flat(),

@@ -33,8 +33,8 @@ export class EndpointResolver {
   readonly #log: Log;
   readonly #lastAddresses = new Map<string, string>();
 
-  constructor(resolveAll: Lookup, log: Log) {
-    this.#lookup = resolveAll;
+  constructor(lookUpName: Lookup, log: Log) {
+    this.#lookup = lookUpName;
     this.#log = log;
   }
 

@@ -46,6 +46,7 @@ export async function dataPathOf({ host }: Restic, volume: string): Promise<stri
   throw new DavitError("conflict", `Docker has no volume ${volume}`);
 }
 
+/** A volume counts as empty if it has no file with content. */
 async function isEmpty(path: string): Promise<boolean> {
   for await (const { stats } of walk(path)) if (stats.isFile() && stats.size > 0) return false;
   return true;

@@ -32,6 +32,7 @@ export async function runCaptured(argv: readonly string[], options: RunOptions =
   const { exitCode, errors } = await runProgram(argv, {
     ...rest,
     output: (bytes) => void (stdout = (stdout + decoder.decode(bytes, { stream: true })).slice(-maxOutputChars)),
+    // This callback only forwards each line of standard error. It returns false, so that no line is ignored.
     ignoreError: (line) => {
       onErrorLine?.(line);
       return false;

@@ -55,11 +55,11 @@ export async function withHooks<Result>(
       await cancelScheduled?.();
     }
   };
-  const [cleanup] = await Promise.allSettled([runAfter()]);
-  if (outcome.status === "rejected" && cleanup.status === "rejected")
-    throw new DavitError("unavailable", `${reasonOf(outcome.reason)}; ${reasonOf(cleanup.reason)}`);
+  const [afterOutcome] = await Promise.allSettled([runAfter()]);
+  if (outcome.status === "rejected" && afterOutcome.status === "rejected")
+    throw new DavitError("unavailable", `${reasonOf(outcome.reason)}; ${reasonOf(afterOutcome.reason)}`);
   if (outcome.status === "rejected") throw outcome.reason;
-  if (cleanup.status === "rejected") throw cleanup.reason;
+  if (afterOutcome.status === "rejected") throw afterOutcome.reason;
   return { result: outcome.value, warnings: container.warnings, notes: container.notes };
 }
 

@@ -21,28 +21,30 @@ type Operation<Input, Result> = (context: OperationContext, request: ResticReque
 export function createBackupOperations(run = runCaptured): {
   readonly [Name in keyof BackupOperations]: VolumeOperation<Name>;
 } {
-  const restic =
+  const resticOperation =
     <Input, Result>(action: (restic: Restic, input: Input) => Promise<Result>): Operation<Input, Result> =>
     (context, { access, peer, input }) => {
       const start = (peerCommand?: string): Promise<Result> =>
-        withRestic({ ...context, run }, { access, signal: context.signal, peerCommand }, (open) => action(open, input));
+        withRestic({ ...context, run }, { access, signal: context.signal, peerCommand }, (restic) =>
+          action(restic, input),
+        );
       return peer === undefined ? start() : withPeerCommand(context, peer, start);
     };
   const exclusive = createVolumeLocks();
   const noResult = (): null => null;
   return {
-    initRepository: restic((open, { format }) => initRepository(open, format).then(noResult)),
+    initRepository: resticOperation((restic, { format }) => initRepository(restic, format).then(noResult)),
     draftRepository: (context, { access, input }) =>
       draftRepository({ ...context, run }, { access, signal: context.signal }, input.format),
     storeRepository: (_context, { path, files }) => storeRepository(path, files).then(noResult),
-    unlockRepository: restic((open) => open.mustRun(["unlock"]).then(noResult)),
-    listSnapshots: restic(listSnapshots),
-    measureSnapshot: restic((open, { snapshot }) => measureSnapshot(open, snapshot)),
-    createSnapshot: exclusive(restic(backUp)),
-    markSnapshotIncomplete: restic((open, { snapshot }) => markIncomplete(open, snapshot).then(noResult)),
-    forgetSnapshots: restic((open, { keep }) => forgetSnapshots(open, keep).then(noResult)),
-    restoreSnapshot: exclusive(restic((open, input) => restoreSnapshot(open, input).then(noResult))),
-    verifySnapshot: exclusive(restic(verifySnapshot)),
+    unlockRepository: resticOperation((restic) => restic.mustRun(["unlock"]).then(noResult)),
+    listSnapshots: resticOperation(listSnapshots),
+    measureSnapshot: resticOperation((restic, { snapshot }) => measureSnapshot(restic, snapshot)),
+    createSnapshot: exclusive(resticOperation(backUp)),
+    markSnapshotIncomplete: resticOperation((restic, { snapshot }) => markIncomplete(restic, snapshot).then(noResult)),
+    forgetSnapshots: resticOperation((restic, { keep }) => forgetSnapshots(restic, keep).then(noResult)),
+    restoreSnapshot: exclusive(resticOperation((restic, input) => restoreSnapshot(restic, input).then(noResult))),
+    verifySnapshot: exclusive(resticOperation(verifySnapshot)),
     checkBackupFolder: ({ volumes }, request) => checkBackupFolder(volumes, request),
     // Ignore the SFTP server's exit code: restic reports any failure.
     serveSftp: async (context, { listener }) =>

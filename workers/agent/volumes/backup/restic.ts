@@ -46,8 +46,8 @@ export async function withRestic<Result>(
   await mkdir(workDir, { recursive: true, mode: 0o700 });
   const secretsDir = await createSecretsDir(host);
   try {
-    const { prefix, env } = await provideSecrets(access, secretsDir);
-    const common = [...prefix, "restic", "--cache-dir", join(host.stateDir, "restic"), "--cleanup-cache"];
+    const { prefix: wrapperArgv, env } = await provideSecrets(access, secretsDir);
+    const common = [...wrapperArgv, "restic", "--cache-dir", join(host.stateDir, "restic"), "--cleanup-cache"];
     const argv = [...common, ...repositoryArgs(host, session, secretsDir)];
     const run: Restic["run"] = (args, options) => host.run([...argv, ...args], { ...options, env, signal });
     const mustRun: Restic["mustRun"] = async (args) => {
@@ -100,17 +100,17 @@ async function provideSecrets(
   secretsDir: string,
 ): Promise<{ readonly prefix: readonly string[]; readonly env: Readonly<Record<string, string>> }> {
   const env: Record<string, string> = { RESTIC_PROGRESS_FPS: "0.1" };
-  let prefix: readonly string[] = [];
+  let wrapperArgv: readonly string[] = [];
   for (const [variable, encoded] of Object.entries(secrets)) {
     const value = Buffer.from(encoded, "base64");
     if (variable === SSH_KEY_VARIABLE)
       await writeFile(join(secretsDir, "key"), `${value.toString()}\n`, { mode: 0o600 });
     else if (variable === "RESTIC_PASSWORD" && !isUtf8(value)) {
       await writeFile(join(secretsDir, "password"), value, { mode: 0o600 });
-      prefix = ["sh", "-c", withPasswordScript, "davit-restic", join(secretsDir, "password")];
+      wrapperArgv = ["sh", "-c", withPasswordScript, "davit-restic", join(secretsDir, "password")];
     } else env[variable] = value.toString();
   }
-  return { prefix, env };
+  return { prefix: wrapperArgv, env };
 }
 
 function repositoryArgs(host: BackupHost, session: ResticSession, secretsDir: string): readonly string[] {

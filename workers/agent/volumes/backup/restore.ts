@@ -47,10 +47,10 @@ export async function verifySnapshot(restic: Restic, request: RestoreRequest): P
   const { host, access, signal } = restic;
   const { volume, snapshot } = request;
   const volumePath = await dataPathOf(restic, volume);
-  const trial = `davit-trial-${access.volumeId}`;
-  await host.volumes.remove(trial);
+  const tempVolume = `davit-trial-${access.volumeId}`;
+  await host.volumes.remove(tempVolume);
   try {
-    const { path: restoredPath } = await host.volumes.create(trial, { "davit.cluster": host.clusterId });
+    const { path: restoredPath } = await host.volumes.create(tempVolume, { "davit.cluster": host.clusterId });
     await restoreInto(restic, request, restoredPath, "verify");
     const unchangedSinceMs = snapshot.atMs - CLOCK_TICK_MS;
     const differences = await findDifferences({ volumePath, restoredPath, unchangedSinceMs, signal });
@@ -62,7 +62,7 @@ export async function verifySnapshot(restic: Restic, request: RestoreRequest): P
     const { files, bytes } = await measureFiles(restoredPath);
     return { files, bytes };
   } finally {
-    await host.volumes.remove(trial);
+    await host.volumes.remove(tempVolume);
   }
 }
 
@@ -103,11 +103,11 @@ async function ensureRoom(
   const holeBytes = volumePath === undefined ? 0 : (await measureFiles(volumePath)).holeBytes;
   const neededBytes = keepsHoles ? bytes - holeBytes : bytes;
   if (neededBytes <= roomBytes) return;
-  const fitsAlone =
+  const fitsAfterDeletion =
     purpose === "restore" &&
     volumePath !== undefined &&
     neededBytes <= (await availableSpace(path, await usedSpace(volumePath))).bytes;
-  if (fitsAlone && mayDeletePrevious === true) {
+  if (fitsAfterDeletion && mayDeletePrevious === true) {
     await checkUnused(host, volume);
     return await deletePreviousData(host, volume);
   }
@@ -115,7 +115,7 @@ async function ensureRoom(
     bytes - holeBytes <= roomBytes
       ? "The installed restic restores sparse files at their full size: install restic 0.15 or newer as /usr/local/bin/restic"
       : "Free some space there; davit volume prune deletes old copies";
-  const alternative = fitsAlone
+  const alternative = fitsAfterDeletion
     ? ". Or scale the volume's services to 0 and add --delete-previous, which permanently deletes the volume's current data on that node"
     : "";
   throw new DavitError(

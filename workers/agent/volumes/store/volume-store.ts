@@ -51,7 +51,7 @@ export class VolumeStore {
     const result: StoredVolume[] = [];
     for (const volume of await this.#input.volumes.list()) {
       const { name, labels } = volume;
-      if (!isPlain(volume)) {
+      if (!isInDockerFolder(volume)) {
         result.push({ name, labels, isMounted: true });
         continue;
       }
@@ -124,7 +124,7 @@ export class VolumeStore {
       return existing.volume;
     }
     const target = await volumes.create(name, { ...request.labels, "davit.cluster": clusterId });
-    if (!isPlain(target))
+    if (!isInDockerFolder(target))
       throw new DavitError(
         "conflict",
         `volume ${name} uses a non-local driver or the 'device' option on this node, so davit cannot replace its data`,
@@ -153,11 +153,12 @@ export class VolumeStore {
   /** Returns undefined unless the volume exists and has its data on this node's disk. */
   async #open(name: string): Promise<OpenVolume | undefined> {
     const volume = await this.#input.volumes.inspect(name);
-    if (volume === undefined || !isPlain(volume)) return undefined;
+    if (volume === undefined || !isInDockerFolder(volume)) return undefined;
     const data = await this.#files.read(volume);
     return data && { ...data, volume };
   }
 
+  /** Returns the names of the running containers that use the volume. */
   async #runningUsers(name: string): Promise<readonly string[]> {
     const users = await this.#input.volumes.users(name);
     return users.filter(({ state }) => ["running", "paused", "restarting"].includes(state)).map((user) => user.name);
@@ -185,6 +186,6 @@ export class VolumeStore {
 }
 
 /** Whether Docker keeps the volume's data in its own folder. */
-function isPlain({ driver, options }: EngineVolume): boolean {
+function isInDockerFolder({ driver, options }: EngineVolume): boolean {
   return driver === "local" && options["device"] === undefined;
 }

@@ -72,6 +72,7 @@ export const importArchive: VolumeOperation<"importArchive"> = async (context, r
     if (!mayDeletePrevious) throw noSpaceForBothError();
     await checkUnused(context, volume);
     isPreviousDataDeleted = true;
+    // This byte tells the coordinator that the previous data is about to be deleted.
     await context.output(Uint8Array.of(1));
     await deletePreviousData(context, volume);
   };

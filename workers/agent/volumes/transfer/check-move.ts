@@ -18,9 +18,9 @@ export const checkMoveSource: VolumeOperation<"checkMoveSource"> = async (contex
 
 export const checkMoveTarget: VolumeOperation<"checkMoveTarget"> = async (context, { volumes }) => {
   const needed = { bytes: 0, inodes: 0 };
-  for (const { volume, staging, size, isKnown } of volumes) {
+  for (const { volume, staging, size, isKnown: hasCoordinatorRecord } of volumes) {
     await checkNoUnmanagedUsers(context, volume);
-    await checkNoUnmanagedData(context, volume, isKnown);
+    await checkNoUnmanagedData(context, volume, hasCoordinatorRecord);
     const stagedPath = (await context.volumes.inspect(staging))?.path;
     const staged =
       stagedPath === undefined ? undefined : await usedSpace(stagedPath, context.signal).catch(() => undefined);
@@ -51,9 +51,9 @@ async function previousDataSpace(context: OperationContext, volumes: readonly Co
 /** Returns a path on the file system on which Docker creates volumes. */
 async function volumesDiskPath(context: OperationContext): Promise<string> {
   const existing = (await context.volumes.list()).find(({ driver }) => driver === "local");
-  const probe = "davit-incoming-probe";
-  const path = existing?.path ?? (await createStaging(context, probe));
-  if (existing === undefined) await discardStaging(context, probe);
+  const temporaryVolume = "davit-incoming-probe";
+  const path = existing?.path ?? (await createStaging(context, temporaryVolume));
+  if (existing === undefined) await discardStaging(context, temporaryVolume);
   return dirname(dirname(path));
 }
 
@@ -72,13 +72,17 @@ async function checkNoUnmanagedUsers(context: OperationContext, volume: string):
 
 /**
  * Throws if the node has data under this name that davit does not manage. Data counts as managed if the coordinator has
- * a record of it (`isKnown`), or if it has a history file, for example from an earlier attempt.
+ * a record of it, or if it has a history file, for example from an earlier attempt.
  */
-async function checkNoUnmanagedData(context: OperationContext, volume: string, isKnown: boolean): Promise<void> {
+async function checkNoUnmanagedData(
+  context: OperationContext,
+  volume: string,
+  hasCoordinatorRecord: boolean,
+): Promise<void> {
   const existing = await context.volumes.inspect(volume);
   if (existing === undefined) return;
   const path = await dataPathOf(context, volume);
-  if (isKnown || (await hasHistory(context.clusterId, existing)) || (await isEmpty(path))) return;
+  if (hasCoordinatorRecord || (await hasHistory(context.clusterId, existing)) || (await isEmpty(path))) return;
   throw new DavitError(
     "conflict",
     `a volume ${volume} exists on the target node, with data that davit does not manage`,

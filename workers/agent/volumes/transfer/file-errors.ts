@@ -22,9 +22,12 @@ const FILE_CHANGED = new RegExp(
   ].join("|")})( \\(\\d+\\))?$`,
 );
 
-/** `isFinal` means that the volume's containers are stopped or paused. A changed file is then a failure too. */
-export function isHarmless(line: string, isFinal: boolean): boolean {
-  return XATTRS_UNSUPPORTED.test(line) || (!isFinal && FILE_CHANGED.test(line));
+/**
+ * Whether an error message can be ignored. `isVolumeIdle` means that the volume's containers are stopped or paused. No
+ * file should change then, so a message about a changed file is fatal.
+ */
+export function isHarmless(line: string, isVolumeIdle: boolean): boolean {
+  return XATTRS_UNSUPPORTED.test(line) || (!isVolumeIdle && FILE_CHANGED.test(line));
 }
 
 /** Whether the line is the final summary that `rsync` prints if it has skipped some files. */

@@ -29,7 +29,10 @@ export function parseRecord(text: string): FileRecord {
   return { inode, isRegular: type === "f", links: Number(links), allocatedBytes, sizeBytes: Number(size), path };
 }
 
-/** Returns a function that takes the chunks of a stream, and calls `onRecords` with the NUL-terminated records in each. */
+/**
+ * Returns a function that takes the chunks of a stream. For each chunk, it calls `onRecords` with the NUL-terminated
+ * records that end in that chunk.
+ */
 export function recordSplitter(onRecords: (records: string[]) => Promise<void>): (bytes: Uint8Array) => Promise<void> {
   let partial = "";
   return (bytes) => {
@@ -42,6 +45,7 @@ export function recordSplitter(onRecords: (records: string[]) => Promise<void>):
 export type ListOptions = {
   /** A folder for temporary files. */
   readonly workDir: string;
+  /** True if the volume's containers are stopped or paused, so that no file may change. */
   readonly isFinal: boolean;
   readonly signal: AbortSignal;
   /** Optional output files: the sorted listing, and the paths of all entries that are not regular files. */
@@ -67,15 +71,15 @@ export async function listFiles(path: string, { workDir, isFinal, signal, output
         ]),
   ];
   const expression = ["!", "-type", "s", "(", ...actions.flatMap((action) => [",", ...action]).slice(1), ")"];
-  const action = "cannot list the volume's files";
+  const errorPrefix = "cannot list the volume's files";
   const options = { cwd: path, signal, ignoreError: (line: string) => isHarmless(line, isFinal) };
   const result = await runProgram(["find", ".", ...expression], options);
-  if (result.errors.length > 0 || result.exitCode > 1) throw programError(action, result);
+  if (result.errors.length > 0 || result.exitCode > 1) throw programError(errorPrefix, result);
   const sort = ["sort", "--zero-terminated", "--buffer-size=32M", `--temporary-directory=${workDir}`];
   if (outputs !== undefined)
-    await mustRunProgram(action, [...sort, "-o", outputs.listing, outputs.listing], { signal });
+    await mustRunProgram(errorPrefix, [...sort, "-o", outputs.listing, outputs.listing], { signal });
   const hash = createHash("sha256");
-  await mustRunProgram(action, [...sort, attributes], { signal, output: (bytes) => void hash.update(bytes) });
+  await mustRunProgram(errorPrefix, [...sort, attributes], { signal, output: (bytes) => void hash.update(bytes) });
   await rm(attributes);
   return hash.digest("hex");
 }

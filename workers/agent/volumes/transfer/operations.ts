@@ -10,6 +10,7 @@ import { describeCopy, prepareCopy } from "./prepare-copy.ts";
 import { receiveFiles, sendFiles } from "./rsync.ts";
 import { discardListings, saveListing, scanChanges } from "./scan-changes.ts";
 
+/** Wraps an operation so that it holds the lock of `staging`, the temporary volume that receives the copied data. */
 function locked<Request extends { readonly staging: string }, Result>(
   operation: (context: OperationContext, request: Request) => Promise<Result>,
 ): typeof operation {

@@ -1,5 +1,5 @@
-// Pauses the containers that use a volume during the last pass of a replica sync, so that the replica is a consistent
-// snapshot.
+// Pauses a volume's users (the containers that mount it) while the last changes are copied to a replica of the volume.
+// The replica is then a consistent snapshot.
 
 import { randomUUID } from "node:crypto";
 import { DavitError } from "../../../../src/core/model/errors.ts";
@@ -30,6 +30,7 @@ export const pauseUsers: VolumeOperation<"pauseUsers"> = async (context, { volum
   return { containerIds, timer };
 };
 
+/** Resumes the containers. Throws if a container was already running, because the copy may then be inconsistent. */
 export const resumeUsers: VolumeOperation<"resumeUsers"> = async (context, { volumes, containerIds, timer }) => {
   const running = await runningUsersOf(context, volumes);
   if (containerIds.length > 0 && (await runProgram(["docker", "unpause", ...containerIds])).exitCode === 0)

@@ -1,7 +1,7 @@
 // Describes and creates the staging volume, a temporary volume on the target node that receives a copy. When a replica
 // (a standby copy of a volume) is synced, the staging volume is first filled with hard links to the files of the
 // previous replica. `rsync` replaces a changed file by renaming a new file over it, so the previous replica never
-// changes. `isFinal` makes `listFiles` fail if a file vanishes during the listing.
+// changes.
 
 import { readFile, rm, stat, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
@@ -27,6 +27,7 @@ export const describeCopy: VolumeOperation<"describeCopy"> = async (context, req
   if (folder === undefined) return { folderIds: [] };
   const workDir = `${context.stateDir}/listings/${request.staging}`;
   try {
+    // `isFinal` makes `listFiles` fail if a file vanishes during the listing.
     const digest = await listFiles(folder.path, { workDir, isFinal: true, signal: context.signal });
     return { folderIds: folder.folderIds, digest };
   } finally {

@@ -46,7 +46,8 @@ export const scanChanges: VolumeOperation<"scanChanges"> = async (context, reque
   // Flush dirty pages first: a write through a memory map updates the file's ctime only if the page was clean.
   await mustRunProgram("cannot sync the disk", ["sync", "--file-system", path], { signal });
   const workDir = await listingsDirOf(context, request);
-  // Folders and links are always sent. That restores the times of folders, and costs little.
+  // Entries that are not regular files, such as folders and symbolic links, are always sent. That restores the times of
+  // folders, and costs little.
   const outputs = { listing: `${workDir}/scanned`, nonRegular: sendListOf(workDir) };
   const digest = await listFiles(path, { workDir, isFinal, signal, outputs });
   const previous = folderIds.map((id) => `${workDir}/${LISTING_PREFIX}${id}`).find((file) => existsSync(file));
