@@ -5,7 +5,7 @@ import type { IncomingSecret } from "../core/commands/checks/check-secrets.ts";
 import { type ValidationError, validationError, throwIfInvalid } from "../core/commands/checks/validation-error.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
 import { findByNameOrId } from "../core/commands/resolve.ts";
-import { servicesUsingSecret } from "../core/commands/secret-users.ts";
+import { servicesUsingSecret, volumesUsingSecret } from "../core/commands/secret-users.ts";
 import { putSecret, removeSecret } from "../core/commands/secrets.ts";
 import { secretNamed } from "../core/commands/stacks/stack-secrets.ts";
 import { type Secret, secretValueProblem } from "../core/model/secret.ts";
@@ -77,6 +77,7 @@ function toSealedSecret(backend: Pick<Backend, "sealSecret">, { name, labels, da
 
 function secretView(state: State, secret: Secret): SecretView {
   const { id, name, stack, labels, createdAtMs, updatedAtMs, index } = secret;
+  const volumes = volumesUsingSecret(state, name).map((volume) => volume.name);
   return {
     id,
     name,
@@ -85,6 +86,7 @@ function secretView(state: State, secret: Secret): SecretView {
     createdAt: iso(createdAtMs),
     updatedAt: iso(updatedAtMs),
     services: servicesUsingSecret(state, name).map((service) => service.name),
+    ...(volumes.length === 0 ? {} : { volumes: volumes.sort() }),
     index,
   };
 }

@@ -19,6 +19,8 @@ const secretSchema = z
     updatedAt: timestamp,
     /** Names of the services that use the secret. */
     services: z.array(text),
+    /** Names of the volumes whose backups need the secret. Absent if there are none. */
+    volumes: optional(z.array(text)),
     index: integer,
   })
   .openapi("Secret");
