@@ -4,7 +4,7 @@
 import type { Api, JsonRoute } from "../contract/api.ts";
 import type { ErrorCode, ErrorDetail } from "../core/model/errors.ts";
 
-/** The only JSON routes that the page may call, so that backups, keys and tokens never reach a browser. */
+/** The only JSON routes that the page may call, so that state backups, keys and tokens never reach a browser. */
 export const REQUEST_ROUTES = [
   "GET /v1/version",
   "GET /v1/audit",
@@ -31,6 +31,19 @@ export const REQUEST_ROUTES = [
   "POST /v1/jobs/{ref}/suspend",
   "POST /v1/jobs/{ref}/resume",
   "POST /v1/certificates/{name}/renew",
+  "GET /v1/stacks",
+  "POST /v1/stacks/{name}/rollback",
+  "GET /v1/secrets",
+  "PUT /v1/secrets/{name}",
+  "DELETE /v1/secrets/{name}",
+  "GET /v1/images",
+  "GET /v1/image-checks",
+  "DELETE /v1/images/{name}",
+  "GET /v1/volumes/{ref}/snapshots",
+  "POST /v1/volumes/{ref}/backup",
+  "POST /v1/volumes/{ref}/backup/verify",
+  "POST /v1/volumes/{ref}/restore",
+  "POST /v1/volumes/{ref}/use",
 ] as const satisfies readonly JsonRoute[];
 export type RequestRoute = (typeof REQUEST_ROUTES)[number];
 

@@ -1,4 +1,4 @@
-// Tests that every dashboard page is accessible and no wider than the window, at three sizes and in dark mode. Saves a
+// Tests that every dashboard page is accessible and no wider than the window, at four sizes and in dark mode. Saves a
 // screenshot of each page in dist/screenshots.
 
 import { join } from "node:path";
@@ -6,6 +6,7 @@ import axe from "axe-core";
 import type { Page } from "playwright-core";
 import { expect, test } from "vitest";
 import { expectText, navigate, terminalOf } from "./chromium.ts";
+import { addResources } from "./resources.ts";
 import { createShopOpener } from "./shop.ts";
 
 const openShop = createShopOpener();
@@ -13,23 +14,37 @@ const SCREENSHOTS = join(import.meta.dirname, "..", "..", "dist", "screenshots")
 /** Maps each path to a text that appears when the page has loaded. */
 const PAGES = {
   "": "shop_mail does not run",
+  stacks: "shop.example.com",
+  "stacks/shop": "shop_report",
+  "stacks/shop/deployments": "Roll back",
   services: /^Services.*shop_worker/,
   "services/shop_web": "peak",
   "services/shop_web/logs": "8 lines",
-  "services/shop_api/versions": "+ container.image: api:3.2",
+  "services/shop_api/versions": "+ image: api:3.2",
   "services/shop_mail/placement": "Change labels",
-  "services/shop_web/settings": "container.env.PASSWORD••••••",
+  "services/shop_web/settings": "environment.PASSWORD••••••",
   nodes: "Docker",
   "nodes/n1": "peak",
   tasks: "shop_worker.3",
   jobs: "0 0 29 2 *",
   "jobs/shop_report": "There are no runs",
-  volumes: "shop_data",
+  volumes: "Second copy",
+  "volumes/shop_data": /The backup is complete.*Restore/,
+  backups: "Back up now",
+  secrets: "smtp_password",
+  images: "tools:1",
   certificates: "shop.example.com",
   events: "service.created",
   audit: "stack.deploy",
   deploy: "Show the plan",
 };
+
+/** For each dialog: its page, the button that opens it, and a text that appears when it has loaded. */
+const DIALOGS = {
+  "environment-dialog": ["services/shop_web", "Change environment", "Remove"],
+  "secret-dialog": ["secrets", "Create secret", "from a file"],
+  "restore-dialog": ["volumes/shop_data", "Restore", "stale data"],
+} as const;
 
 async function expectUsable(page: Page, name: string): Promise<void> {
   await page.screenshot({ path: join(SCREENSHOTS, `${name}.png`), caret: "initial" });
@@ -47,14 +62,16 @@ async function expectUsable(page: Page, name: string): Promise<void> {
 
 test.each([
   ["desktop", "light", 1_280, 800],
-  ["desktop", "dark", 1_280, 800],
+  ["wide screen", "dark", 1_920, 1_080],
   ["tablet", "dark", 768, 1_024],
   ["phone", "light", 375, 812],
 ] as const)(
   "every dashboard page is accessible and fits on a %s in %s mode",
   async (device, colorScheme, width, height) => {
-    const { page, main } = await openShop();
-    const look = `${device}-${colorScheme}`;
+    const shop = await openShop();
+    const { page, main } = shop;
+    await addResources(shop);
+    const look = `${device.replace(" ", "-")}-${colorScheme}`;
     await page.setViewportSize({ width, height });
     await page.emulateMedia({ colorScheme });
     await page.evaluate(axe.source);
@@ -67,11 +84,14 @@ test.each([
     await page.getByRole("button", { name: "Show the plan" }).click();
     await expectText(main, "This removes");
     await expectUsable(page, `${look}/plan`);
+    for (const [name, [path, button, text]] of Object.entries(DIALOGS)) {
+      await navigate(page, path);
+      await page.getByRole("button", { name: button }).click();
+      await expectText(page.getByRole("dialog"), text);
+      await expectUsable(page, `${look}/${name}`);
+      await page.keyboard.press("Escape");
+    }
     await navigate(page, "services/shop_web");
-    await page.getByRole("button", { name: "Change environment" }).click();
-    await expectText(page.getByRole("dialog"), "Remove");
-    await expectUsable(page, `${look}/dialog`);
-    await page.keyboard.press("Escape");
     await page.getByLabel("Shell in shop_web.1").click();
     await expectText(terminalOf(page), "/app");
     await expectUsable(page, `${look}/shell`);

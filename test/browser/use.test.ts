@@ -17,7 +17,7 @@ test("a dashboard user can fix a wrong image, open a shell and leave it with the
   const { page, main, backend } = await openShop();
   const { keyboard } = page;
   const enter = async (text: string): Promise<void> => {
-    for (let tabs = 0; tabs < 30 && (await page.evaluate("document.activeElement.textContent")) !== text; tabs++)
+    for (let tabs = 0; tabs < 40 && (await page.evaluate("document.activeElement.textContent")) !== text; tabs++)
       await keyboard.press("Tab");
     await keyboard.press("Enter");
   };
@@ -31,6 +31,8 @@ test("a dashboard user can fix a wrong image, open a shell and leave it with the
   backend.run(20_000);
   await expectText(main, "no problems");
   await keyboard.type("/mail");
+  // the first link leads to the stack
+  await keyboard.press("Tab");
   await keyboard.press("Tab");
   await keyboard.press("Enter");
   await expectText(main, "shop_mail.1");
@@ -60,7 +62,7 @@ test("the dashboard's buttons for services, nodes and jobs change the cluster, a
   await navigate(page, "services/shop_web/versions");
   await submitDialog(main, "Scale", { Replicas: "2" });
   await submitDialog(main, "Change environment", { "Name 1": "SECRET", "Name 2": "LINES", "Value 2": "a\nb" });
-  await expectText(main, "− container.env.PASSWORD: ••••••");
+  await expectText(main, "− environment.PASSWORD: ••••••");
   await submitDialog(main, "Show maintenance page");
   const { spec, maintenance, desired } = await client("GET /v1/services/{ref}", { ref: "shop_web" });
   expect([spec.template.container.env, maintenance, desired]).toEqual([{ SECRET: "hunter2", LINES: "a\nb" }, true, 2]);
@@ -75,7 +77,7 @@ test("the dashboard's buttons for services, nodes and jobs change the cluster, a
   await page.keyboard.press("Escape");
   await navigate(page, "services/shop_cache/settings");
   await submitDialog(main, "Change command", { "Command, as a list in JSON": '["serve", "a b"]' });
-  await expectText(main, 'container.command["serve","a b"]');
+  await expectText(main, 'command["serve", "a b"]');
   await navigate(page, "nodes/n2");
   await submitDialog(main, "Change labels", { "Name 1": "disk", "Value 1": "ssd" });
   await submitDialog(main, "Drain");

@@ -1,10 +1,11 @@
-// Tests how the dashboard derives its data from the coordinator's responses: the problem list, specification diffs and
-// graph points.
+// Tests how the dashboard derives its data from the coordinator's responses: the problem list, links, results of
+// backups, and graph points.
 
 import { expect, test } from "vitest";
 import type { WatchState } from "../../src/contract/watch.ts";
+import { resultOf } from "../../src/dashboard/model/backups.ts";
 import { applyWatchState } from "../../src/dashboard/model/cluster.ts";
-import { differences } from "../../src/dashboard/model/differences.ts";
+import { routeUrl } from "../../src/dashboard/model/routes.ts";
 import { appendPoint } from "../../src/dashboard/model/series.ts";
 import { deploy, serve } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
@@ -34,13 +35,24 @@ test("when the coordinator sends no list of problems, the dashboard treats the p
   expect(applyWatchState(reported, { revision: 2 }).problems).toEqual(new Map());
 });
 
-test("the diff of two service specifications lists each changed, removed and added setting", () => {
-  const before = serviceOf("shop", "web", { env: { A: "1" } });
-  expect(differences(before, serviceOf("shop", "web", { image: "web:v2", env: { B: "" } }))).toEqual([
-    { path: "container.image", before: "web:v1", after: "web:v2" },
-    { path: "container.env.A", before: "1" },
-    { path: "container.env.B", after: "" },
-  ]);
+test("a route becomes an http or https link, unless it has a wildcard or could lead to another host", () => {
+  const urlOf = (host: string, path = "/", tls = "auto"): string | undefined => routeUrl({ host, path, tls });
+  expect(urlOf("shop.example.com", "/api")).toBe("https://shop.example.com/api");
+  expect(urlOf("shop.test", "/", "off")).toBe("http://shop.test/");
+  for (const host of ["*.example.com", "javascript:alert(1)", "shop.test@other.test", ""])
+    expect(urlOf(host)).toBeUndefined();
+  expect(urlOf("shop.test", "@other.test")).toBeUndefined();
+});
+
+test("the dashboard does not take the result of an earlier backup for that of the operation that it waits for", () => {
+  const volume = { id: "v", name: "data", driver: "local", external: false, nodes: [], index: 1 };
+  const subject = { kind: "volume", id: "v", name: "data" } as const;
+  const events = [
+    { seq: 1, revision: 1, at: "2026-01-01T10:00:00.000Z", type: "volume.backed_up", subject, message: "" },
+  ];
+  expect(resultOf(volume, events)).toMatchObject({ tone: "good" });
+  expect(resultOf({ ...volume, backup: { warnings: ["no hook ran"] } }, events)).toMatchObject({ tone: "warn" });
+  expect(resultOf(volume, events, "2026-01-01T11:00:00.000Z")).toBeUndefined();
 });
 
 test("a dashboard graph drops old points, and points that lie in the future after the clock was set back", () => {

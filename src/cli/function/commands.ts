@@ -4,7 +4,7 @@
 import { dirname, resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
-import { FUNCTION_PORT, isFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
+import { FUNCTION_PORT, functionStackName, isFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { manyRefs, createCompleter, oneRef } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
@@ -12,7 +12,7 @@ import { LOG_ALIASES, LOG_FLAGS, type LogFlags, printLogs } from "../service/log
 import { deployStack } from "../stack/commands.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 import { listFunctions, findFunction, servicesOf } from "./find.ts";
-import { FUNCTION_FLAGS, type FunctionFlags, resolveFunctionName, RUN_FLAGS, functionStackName } from "./flags.ts";
+import { FUNCTION_FLAGS, type FunctionFlags, resolveFunctionName, RUN_FLAGS } from "./flags.ts";
 import { loadFunction } from "./load.ts";
 
 const FILE_ARGUMENT = oneRef("FILE", "TypeScript or JavaScript file whose default export has fetch(request)");

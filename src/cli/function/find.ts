@@ -4,10 +4,9 @@
 import type { DavitClient } from "../../client/types.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import { isFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
+import { functionStackName, isFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
 import { isJobMode, type StackSpec } from "../../core/model/service-spec.ts";
 import { FIRST_PROTOCOL_WITH_FUNCTIONS } from "../../core/protocol/agent-features.ts";
-import { functionStackName } from "./flags.ts";
 
 export type FunctionView = {
   /** The name given to `davit function deploy`. For a function from a Compose file, the full service name. */

@@ -73,14 +73,6 @@ const FLAG_BY_KEY: Readonly<Record<string, string>> = {
 };
 
 /**
- * Returns the name of a function's stack. Each function has its own stack. The prefix prevents that stack from
- * replacing a Compose project that has the same name as the function.
- */
-export function functionStackName(name: string): string {
-  return `fn-${name}`;
-}
-
-/**
  * Returns the function's name: the explicit name, or one derived from `path`, which is absolute. Throws
  * `invalid_input`.
  */

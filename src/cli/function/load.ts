@@ -5,12 +5,13 @@ import { relative } from "node:path";
 import type { LoadResult } from "../../compose/load.ts";
 import { locationKey } from "../../compose/tree/node.ts";
 import { DavitError } from "../../core/model/errors.ts";
+import { functionStackName } from "../../core/model/function.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 import { hashBytes, readDiskFile } from "../compose-disk.ts";
 import { formatProblemCount, loadWithBundles, readShellVariables } from "../compose-files.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import type { BundleResult } from "./bundle.ts";
-import { generateComposeFile, toErrorDetail, FLAGS_FILE, type FunctionFlags, functionStackName } from "./flags.ts";
+import { generateComposeFile, toErrorDetail, FLAGS_FILE, type FunctionFlags } from "./flags.ts";
 
 export type FunctionSource = { readonly name: string; readonly path: string; readonly flags: FunctionFlags };
 

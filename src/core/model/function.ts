@@ -52,3 +52,11 @@ export function runtimeName(bunVersion: string): string {
 export function isFunction({ image }: { readonly image: string }): boolean {
   return image === FUNCTION_IMAGE;
 }
+
+/**
+ * Returns the name of a function's stack. Each function has its own stack. The prefix prevents that stack from
+ * replacing a Compose project that has the same name as the function.
+ */
+export function functionStackName(name: string): string {
+  return `fn-${name}`;
+}

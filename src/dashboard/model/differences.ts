@@ -1,25 +1,32 @@
-// Flattens specifications into lists of settings, and finds the settings in which two specifications differ. Pure.
+// Finds the settings in which two versions of a service differ. Pure.
+
+import type { ServiceSpec } from "../../contract/service-spec.ts";
+import { serviceSettings } from "./service-settings.ts";
+import { groupedByKey, type Setting } from "./settings.ts";
 
 export type Difference = {
-  readonly path: string;
-  readonly before: string | undefined;
-  readonly after: string | undefined;
+  /** "changed" means that only data which is not shown differs, such as a password or the content of a file. */
+  readonly kind: "removed" | "added" | "changed";
+  readonly key: string;
+  readonly value: string;
 };
 
-/**
- * Flattens a value into pairs of path and value, with paths such as "container.image" or "ports.0.target". An array of
- * primitives counts as one value.
- */
-export function flattenSettings(value: unknown, path = ""): readonly (readonly [path: string, value: string])[] {
-  const isPrimitiveArray = Array.isArray(value) && value.length > 0 && typeof value[0] !== "object";
-  if (typeof value !== "object" || value === null || isPrimitiveArray)
-    return [[path.replace(/^\.(template\.)?/, ""), typeof value === "string" ? value : JSON.stringify(value)]];
-  return Object.entries(value).flatMap(([key, child]) => flattenSettings(child, `${path}.${key}`));
+/** Lists the differences by key. Scaling makes no new version, so the number of replicas is ignored. */
+export function differences(beforeSpec: ServiceSpec, afterSpec: ServiceSpec): readonly Difference[] {
+  const [before, after] = [versionedSettings(beforeSpec), versionedSettings(afterSpec)];
+  const removed = [...before].filter(([line]) => !after.has(line));
+  const all = [
+    ...removed.map(([, { key, value }]): Difference => ({ kind: "removed", key, value })),
+    ...[...after].flatMap(([line, { key, value, hidden }]): readonly Difference[] => {
+      if (!before.has(line)) return [{ kind: "added", key, value }];
+      return before.get(line)?.hidden === hidden ? [] : [{ kind: "changed", key, value }];
+    }),
+  ];
+  return groupedByKey(all);
 }
 
-export function differences(before: unknown, after: unknown): readonly Difference[] {
-  const [beforeSettings, afterSettings] = [new Map(flattenSettings(before)), new Map(flattenSettings(after))];
-  return [...new Set([...beforeSettings.keys(), ...afterSettings.keys()])]
-    .filter((path) => beforeSettings.get(path) !== afterSettings.get(path))
-    .map((path) => ({ path, before: beforeSettings.get(path), after: afterSettings.get(path) }));
+/** Returns the settings by their visible text. */
+function versionedSettings(spec: ServiceSpec): ReadonlyMap<string, Setting> {
+  const settings = serviceSettings(spec).filter(({ key }) => key !== "deploy.replicas" || spec.job !== undefined);
+  return new Map(settings.map((setting) => [`${setting.key}: ${setting.value}`, setting]));
 }

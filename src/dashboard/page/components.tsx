@@ -3,10 +3,18 @@
 import type { ComponentChildren, FunctionComponent, VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { formatDuration, shortImage } from "../../cli/render/units.ts";
+import { functionStackName, isFunction } from "../../core/model/function.ts";
 import type { Cluster } from "../model/cluster.ts";
+import { displayName } from "../model/stacks.ts";
 import type { Status } from "../model/status.ts";
 import type { Failure } from "../protocol.ts";
-import { nowMs } from "./live.ts";
+import { clusterStore, nowMs } from "./live.ts";
+
+const DATE_TIME_FORMAT = new Intl.DateTimeFormat(undefined, {
+  dateStyle: "medium",
+  timeStyle: "medium",
+  hourCycle: "h23",
+});
 
 /** The URL of a page is #/PAGE/NAME/TAB. */
 export type PageProps = { readonly cluster: Cluster; readonly name: string; readonly tab: string };
@@ -17,7 +25,15 @@ export function href(...path: readonly string[]): string {
 }
 
 export function Link({ page, name }: { readonly page: string; readonly name: string | undefined }): VNode | null {
-  return name === undefined ? null : <a href={href(page, name)}>{name}</a>;
+  return name === undefined ? null : <a href={href(page, name)}>{titleOf(page, name)}</a>;
+}
+
+/** Returns the name under which a page shows its subject. It differs from the name in the URL for functions. */
+export function titleOf(page: string, name: string): string {
+  const mayBeFunction = (page === "services" || page === "jobs") && name.startsWith(functionStackName(""));
+  const services = mayBeFunction ? [...(clusterStore.value?.services.values() ?? [])] : [];
+  const service = services.find((candidate) => candidate.name === name);
+  return service === undefined ? name : displayName(service);
 }
 
 export function Links({ page, names }: { readonly page: string; readonly names: readonly string[] }): VNode {
@@ -32,7 +48,12 @@ export function Links({ page, names }: { readonly page: string; readonly names: 
 
 /** Shows an image name without its registry and path, for narrow spaces. */
 export function ImageName({ image }: { readonly image: string }): VNode {
-  return <span title={image}>{shortImage(image).split("/").at(-1)}</span>;
+  return <span title={image}>{describeImage(image).split("/").at(-1)}</span>;
+}
+
+/** A function has only a placeholder for an image. */
+export function describeImage(image: string): string {
+  return isFunction({ image }) ? "function" : shortImage(image);
 }
 
 export function Badge({ status: [tone, label] }: { readonly status: Status }): VNode {
@@ -71,6 +92,10 @@ export function Tabs({
       ))}
     </nav>
   );
+}
+
+export function DateTime({ at }: { readonly at: string }): VNode {
+  return <time dateTime={at}>{DATE_TIME_FORMAT.format(new Date(at))}</time>;
 }
 
 export function RelativeTime({ at }: { readonly at: string | undefined }): VNode | null {
@@ -215,11 +240,12 @@ export function lazy<Props extends object>(
   description: string,
   load: () => Promise<FunctionComponent<Props>>,
 ): FunctionComponent<Props> {
+  let loaded: { readonly Loaded?: FunctionComponent<Props> } = {};
   return (props) => {
-    const [{ Loaded, failure }, setState] = useState<{ Loaded?: FunctionComponent<Props>; failure?: Failure }>({});
+    const [{ Loaded, failure }, setState] = useState<typeof loaded & { failure?: Failure }>(loaded);
     useEffect(() => {
       load().then(
-        (component) => setState({ Loaded: component }),
+        (component) => setState((loaded = { Loaded: component })),
         () =>
           setState({
             failure: { code: "unavailable", message: `cannot load ${description}`, hint: "reload the page" },

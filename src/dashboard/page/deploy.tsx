@@ -9,6 +9,7 @@ import type { DeployView } from "../../contract/stacks.ts";
 import { MAX_UPLOAD_BYTES, type Upload } from "../protocol.ts";
 import { toastStore, useSubmission } from "./dialog.tsx";
 import { Badge, pluralize, FailureNotice, Heading } from "./components.tsx";
+import { base64Of } from "./files.ts";
 import { call } from "./socket.ts";
 import { Store, useStore } from "./store.ts";
 import { Table } from "./table.tsx";
@@ -199,6 +200,6 @@ async function readFileText(file: File): Promise<string> {
 async function addFile(file: File): Promise<void> {
   const { name } = file;
   if (name === ".env") return editDraft({ variables: await readFileText(file) });
-  const data = btoa(Array.from(new Uint8Array(await file.arrayBuffer()), (byte) => String.fromCharCode(byte)).join(""));
+  const data = await base64Of(file);
   editDraft({ files: [...draftStore.value.files.filter((other) => other.name !== name), { name, data }] });
 }

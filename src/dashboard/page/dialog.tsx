@@ -4,7 +4,7 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Failure } from "../protocol.ts";
-import { FailureNotice } from "./components.tsx";
+import { FailureNotice, titleOf } from "./components.tsx";
 import { Store, useStore } from "./store.ts";
 
 const TOAST_MS = 5_000;
@@ -13,11 +13,16 @@ export type Change = {
   /** The label of the button that opens the dialog. It also labels the confirm button, unless `confirm` is set. */
   readonly verb: string;
   readonly confirm?: string;
-  readonly subject: string;
+  /** Absent if the change creates its subject. */
+  readonly subject?: string;
   readonly effect: string;
   readonly fields?: ComponentChildren;
+  /** Set if the change replaces or deletes data. The confirm button is then red. */
+  readonly isDestructive?: boolean;
+  /** Shown when `run` has succeeded. The default says only that the change was accepted. */
+  readonly successMessage?: string;
   /** Performs the change. `field` returns the value of a form field by name. */
-  readonly run: (field: (name: string) => string) => Promise<unknown>;
+  readonly run: (field: (name: string) => string, form: FormData) => Promise<unknown>;
 };
 
 const changeStore = new Store<Change | undefined>(undefined);
@@ -67,17 +72,17 @@ export function useSubmission(): Submission {
 }
 
 function Dialog({ change }: { readonly change: Change }): VNode {
-  const { verb, confirm = verb, subject, effect, fields, run } = change;
+  const { verb, confirm = verb, subject, effect, fields, isDestructive, successMessage, run } = change;
   const dialog = useRef<HTMLDialogElement>(null);
   const { isBusy, failure, submit } = useSubmission();
   useLayoutEffect(() => dialog.current?.showModal(), []);
   const runChange = async (form: FormData): Promise<void> => {
-    await run((name) => (form.get(name) as string | null) ?? "").catch((error: Failure) => {
+    await run((name) => (form.get(name) as string | null) ?? "", form).catch((error: Failure) => {
       // the user closed the dialog while waiting, so show the error as a toast
       if (dialog.current === null) toastStore.set(error.message);
       throw error;
     });
-    toastStore.set(`${verb}: accepted for ${subject}`);
+    toastStore.set(successMessage ?? `${verb}: accepted for ${subject}`);
     dialog.current?.close();
   };
   return (
@@ -92,9 +97,7 @@ function Dialog({ change }: { readonly change: Change }): VNode {
           submit(() => runChange(new FormData(event.currentTarget)));
         }}
       >
-        <h2 id="change">
-          {verb}: {subject}
-        </h2>
+        <h2 id="change">{subject === undefined ? verb : `${verb}: ${titleOf("services", subject)}`}</h2>
         <p>{effect}</p>
         {fields}
         <FailureNotice failure={failure} />
@@ -102,7 +105,9 @@ function Dialog({ change }: { readonly change: Change }): VNode {
           <button type="button" onClick={() => dialog.current?.close()}>
             {isBusy ? "Close" : "Cancel"}
           </button>
-          <button class="main">{isBusy ? "Waiting for the coordinator…" : confirm}</button>
+          <button class={isDestructive ? "main bad" : "main"}>
+            {isBusy ? "Waiting for the coordinator…" : confirm}
+          </button>
         </div>
       </form>
     </dialog>

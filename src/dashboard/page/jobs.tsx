@@ -1,9 +1,10 @@
 // Renders the list of jobs, and the page of one job with its runs and their logs.
 
 import type { VNode } from "preact";
-import { formatDuration, shortImage } from "../../cli/render/units.ts";
+import { formatDuration } from "../../cli/render/units.ts";
 import type { JobView } from "../../contract/jobs.ts";
 import { sortedByName } from "../model/cluster.ts";
+import { displayName } from "../model/stacks.ts";
 import { runStatus } from "../model/status.ts";
 import { ChangeButton } from "./dialog.tsx";
 import { Logs } from "./lazy-components.ts";
@@ -11,6 +12,7 @@ import { mayChange, useQuery } from "./live.ts";
 import { Notices } from "./notices.tsx";
 import {
   Badge,
+  describeImage,
   Facts,
   Heading,
   href,
@@ -94,13 +96,15 @@ function JobPage({ cluster, name, tab, job }: PageProps & { readonly job: JobVie
   const run = Number(tab) || job.lastRun?.number;
   return (
     <>
-      <Heading title={name} status={runStatus(job.lastRun)}>
+      <Heading title={displayName(job)} status={runStatus(job.lastRun)}>
         <JobButtons job={job} />
         <a class="button" href={href("services", name, "settings")}>
           Settings
         </a>
       </Heading>
-      <Facts facts={{ Image: shortImage(job.image), Starts: describeTrigger(job), "Next run": renderNextRun(job) }} />
+      <Facts
+        facts={{ Image: describeImage(job.image), Starts: describeTrigger(job), "Next run": renderNextRun(job) }}
+      />
       <Notices cluster={cluster} page="jobs" name={name} />
       {job.active.length > 0 && <TaskTable tasks={cluster.tasksByService.get(job.id) ?? []} />}
       <h2>Runs</h2>

@@ -1,8 +1,9 @@
-// Loads some components only when they are first shown. Each of them needs a library, which would make the initial
+// Loads some components only when they are first shown. Each of them needs much code, which would make the initial
 // bundle larger.
 
 import { lazy } from "./components.tsx";
 
+export const Differences = lazy("the differences", async () => (await import("./differences.tsx")).Differences);
 export const Graphs = lazy("the graphs", async () => (await import("./graphs.tsx")).Graphs);
 export const Logs = lazy("the logs", async () => (await import("./logs.tsx")).Logs);
 export const Shell = lazy("the terminal", async () => (await import("./shell.tsx")).Shell);

@@ -1,7 +1,6 @@
-// Renders the pages that consist of one table: volumes, certificates, events and the audit log.
+// Renders the pages that consist of one table: certificates, events and the audit log.
 
 import type { VNode } from "preact";
-import { formatBytes } from "../../cli/render/units.ts";
 import type { EventView } from "../../contract/system.ts";
 import { sortedByName, type Cluster } from "../model/cluster.ts";
 import { ChangeButton } from "./dialog.tsx";
@@ -10,10 +9,10 @@ import { Notices } from "./notices.tsx";
 import {
   actorName,
   Badge,
+  DateTime,
   FailureNotice,
   Heading,
   Link,
-  Links,
   type PageProps,
   LoadingOrFailure,
   RelativeTime,
@@ -24,63 +23,7 @@ import { TaskLinks } from "./tasks.tsx";
 
 /** The maximum number of events or audit entries that the API returns in one request. */
 const MAX_ENTRIES = 1_000;
-const DATE_TIME_FORMAT = new Intl.DateTimeFormat(undefined, {
-  dateStyle: "medium",
-  timeStyle: "medium",
-  hourCycle: "h23",
-});
 const CERTIFICATE_TONES = { valid: "good", waiting: "busy", failing: "bad" } as const;
-
-/**
- * Lists the volumes. A volume that has the field `replicas` is omitted, because it is only a template for per-replica
- * volumes. The field `copy` is unrelated: it describes a volume's second copy on another node.
- */
-export function Volumes({ cluster }: PageProps): VNode {
-  return (
-    <>
-      <Heading title="Volumes" />
-      <Notices cluster={cluster} page="volumes" />
-      <Table
-        itemsName="volumes"
-        rows={sortedByName(cluster.volumes.values()).filter(({ replicas }) => replicas === undefined)}
-        keyOf={({ name }) => name}
-        columns={{
-          Volume: ({ name }) => name,
-          "Data on": ({ nodes, transfer }) => (
-            <>
-              <Links page="nodes" names={nodes} />
-              {transfer && <Badge status={["busy", `moving to ${transfer.to}`]} />}
-            </>
-          ),
-          "Used by": ({ services = [] }) => <Links page="services" names={services} />,
-          "Second copy": ({ copy: replica }) =>
-            replica === undefined ? (
-              "none"
-            ) : (
-              <>
-                on {replica.node}, {replica.at === undefined ? "not complete" : <RelativeTime at={replica.at} />}
-              </>
-            ),
-          "Last backup": ({ backup }) =>
-            backup?.lastAt === undefined ? (
-              "none"
-            ) : (
-              <>
-                <RelativeTime at={backup.lastAt} />
-                {backup.bytes !== undefined && `, ${formatBytes(backup.bytes)}`}
-              </>
-            ),
-          "Next backup": ({ backup }) =>
-            backup?.run === undefined ? (
-              <RelativeTime at={backup?.nextAt} />
-            ) : (
-              <Badge status={["busy", `${backup.run.kind} runs`]} />
-            ),
-        }}
-      />
-    </>
-  );
-}
 
 /** Lists the certificates. Those with the source "own" were supplied by a user, so davit cannot renew them. */
 export function Certificates({ cluster }: PageProps): VNode {
@@ -119,12 +62,8 @@ export function Certificates({ cluster }: PageProps): VNode {
   );
 }
 
-function renderTime({ at }: { readonly at: string }): VNode {
-  return <time dateTime={at}>{DATE_TIME_FORMAT.format(new Date(at))}</time>;
-}
-
 function renderSubject(cluster: Cluster, { id, name }: EventView["subject"]): VNode | string {
-  const page = (["jobs", "services", "nodes"] as const).find((kind) => cluster[kind].get(id)?.name === name);
+  const page = (["jobs", "services", "nodes", "volumes"] as const).find((kind) => cluster[kind].get(id)?.name === name);
   return page === undefined ? name : <Link page={page} name={name} />;
 }
 
@@ -147,7 +86,7 @@ export function Events({ cluster }: PageProps): VNode {
         keyOf={({ seq }) => seq}
         textOf={({ type, subject, message }) => `${type} ${subject.name} ${message}`}
         columns={{
-          Time: renderTime,
+          Time: ({ at }) => <DateTime at={at} />,
           Event: ({ type }) => type,
           Subject: ({ subject }) => renderSubject(cluster, subject),
           Message: ({ message }) => message,
@@ -176,7 +115,7 @@ export function Audit(): VNode {
           keyOf={({ seq }) => seq}
           textOf={(entry) => Object.values(entry).join(" ")}
           columns={{
-            Time: renderTime,
+            Time: ({ at }) => <DateTime at={at} />,
             Who: ({ actor }) => actorName(actor),
             Action: ({ action }) => action,
             Subject: ({ subject }) => subject,

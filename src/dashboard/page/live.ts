@@ -1,9 +1,9 @@
 // Keeps the dashboard's copy of the cluster state up to date, and reconnects after a lost connection. Pages fetch
 // further data with the hooks at the end of this file.
 
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useMemo, useState } from "preact/hooks";
 import type { ResponseOf, RouteInput } from "../../contract/api.ts";
-import type { VersionView } from "../../contract/system.ts";
+import type { EventView, VersionView } from "../../contract/system.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import type { UsageView } from "../../contract/usage.ts";
 import type { WatchState } from "../../contract/watch.ts";
@@ -50,6 +50,10 @@ export function hasShell(task: TaskView): boolean {
   return task.state === "running" && mayChange(task) && !isFunction(task);
 }
 
+export function mayDeploy(): boolean {
+  return versionStore.value?.caller?.role !== "viewer";
+}
+
 export function isAdmin(): boolean {
   return versionStore.value?.caller?.role === "admin";
 }
@@ -88,33 +92,57 @@ function pause(delayMs: number): Promise<void> {
   return new Promise((resolve) => void setTimeout(resolve, delayMs));
 }
 
-export type QueryState<Value> = { readonly value?: Value; readonly failure?: Failure };
+export type QueryState<Value> = {
+  readonly value?: Value;
+  readonly failure?: Failure;
+  /** Set while the value or the failure is being reloaded. */
+  readonly isReloading?: boolean;
+};
 
-/**
- * Calls an API route, and calls it again when `refreshKey` changes or after a reconnect. Requests run one at a time,
- * and each response is shown. So the page still updates if `refreshKey` changes faster than responses arrive.
- */
+/** Calls an API route, and calls it again when `refreshKey` changes or after a reconnect. */
 export function useQuery<R extends RequestRoute>(
   route: R,
   input: RouteInput<R>,
   refreshKey?: unknown,
 ): QueryState<ResponseOf<R>> {
-  const [state, setState] = useState<QueryState<ResponseOf<R>>>({});
+  return useLoaded(() => callApi(route, input), [route, JSON.stringify(input), refreshKey]);
+}
+
+/**
+ * Calls `load`, and calls it again when a dependency changes or after a reconnect. Calls run one at a time, and each
+ * result is shown. So the page still updates if a dependency changes faster than results arrive.
+ */
+export function useLoaded<Value>(load: () => Promise<Value>, dependencies: readonly unknown[]): QueryState<Value> {
+  const request = useMemo(() => ({ load }), [...dependencies, useStore(versionStore)]);
+  const [{ answered = request, ...state }, setState] = useState<QueryState<Value> & { answered?: object }>({});
   const [queue] = useState({ last: Promise.resolve() });
   useEffect(() => {
     let isCurrent = true;
     queue.last = queue.last.then(async () => {
       if (isCurrent)
         setState(
-          await callApi(route, input).then(
-            (value) => ({ value }),
-            (failure: Failure) => ({ failure }),
+          await request.load().then(
+            (value) => ({ value, answered: request }),
+            (failure: Failure) => ({ failure, answered: request }),
           ),
         );
     });
     return () => void (isCurrent = false);
-  }, [route, JSON.stringify(input), refreshKey, useStore(versionStore)]);
-  return state;
+  }, [request]);
+  return { ...state, isReloading: answered !== request };
+}
+
+/**
+ * Returns the cluster's newest event, as a `refreshKey` for lists that have no stream. The many events of tasks are
+ * skipped, except for the first one: it makes up for changes that came before the stream was open.
+ */
+export function useLastEvent(): unknown {
+  const { items } = useStream("GET /v1/events", { last: 1 }, (previous: readonly StreamEvent[], events) =>
+    previous.length > 0 && events.every(({ data }) => (data as EventView).subject.kind === "task")
+      ? previous
+      : events.slice(-1),
+  );
+  return items[0];
 }
 
 /** Accumulates the events of a stream with `reduce`. After a reconnect it starts again with an empty list. */

@@ -2,14 +2,20 @@
 
 import { type FunctionComponent, render, type VNode } from "preact";
 import { useEffect } from "preact/hooks";
+import { displayName } from "../model/stacks.ts";
 import { Dialogs } from "./dialog.tsx";
-import { Jobs } from "./jobs.tsx";
-import { Audit, Certificates, Events, Volumes } from "./lists.tsx";
-import { clusterStore, isAdmin, keepWatching, connectionErrorStore, usageStore, versionStore } from "./live.ts";
+import {
+  clusterStore,
+  isAdmin,
+  keepWatching,
+  mayDeploy,
+  connectionErrorStore,
+  usageStore,
+  versionStore,
+} from "./live.ts";
 import { Nodes } from "./nodes.tsx";
 import { Overview } from "./overview.tsx";
-import { actorName, FailureNotice, href, lazy, NotFound, type PageProps } from "./components.tsx";
-import { Service } from "./service.tsx";
+import { actorName, FailureNotice, href, lazy, NotFound, type PageProps, titleOf } from "./components.tsx";
 import { logIn } from "./socket.ts";
 import { Store, useStore } from "./store.ts";
 import { Tasks } from "./tasks.tsx";
@@ -21,21 +27,37 @@ type Page = {
   readonly isListed?: () => boolean;
 };
 
+/** Loads a page's code when it is first opened, which keeps the overview small. */
+const lazyPage = (load: () => Promise<Page["View"]>): Page["View"] => lazy("the page", load);
+
 const PAGES: readonly Page[] = [
   { path: "", title: "Overview", View: Overview },
-  { path: "services", title: "Services", View: Service },
+  { path: "stacks", title: "Stacks", View: lazyPage(async () => (await import("./stacks.tsx")).Stacks) },
+  { path: "services", title: "Services", View: lazyPage(async () => (await import("./service.tsx")).Service) },
   { path: "nodes", title: "Nodes", View: Nodes },
   { path: "tasks", title: "Tasks", View: Tasks },
-  { path: "jobs", title: "Jobs", View: Jobs },
-  { path: "volumes", title: "Volumes", View: Volumes },
-  { path: "certificates", title: "Certificates", View: Certificates },
-  { path: "events", title: "Events", View: Events },
-  { path: "audit", title: "Audit log", View: Audit, isListed: isAdmin },
+  { path: "jobs", title: "Jobs", View: lazyPage(async () => (await import("./jobs.tsx")).Jobs) },
+  { path: "volumes", title: "Volumes", View: lazyPage(async () => (await import("./volumes.tsx")).Volumes) },
+  { path: "backups", title: "Backups", View: lazyPage(async () => (await import("./volumes.tsx")).Backups) },
+  { path: "secrets", title: "Secrets", View: lazyPage(async () => (await import("./secrets.tsx")).Secrets) },
+  { path: "images", title: "Images", View: lazyPage(async () => (await import("./images.tsx")).Images) },
+  {
+    path: "certificates",
+    title: "Certificates",
+    View: lazyPage(async () => (await import("./lists.tsx")).Certificates),
+  },
+  { path: "events", title: "Events", View: lazyPage(async () => (await import("./lists.tsx")).Events) },
+  {
+    path: "audit",
+    title: "Audit log",
+    View: lazyPage(async () => (await import("./lists.tsx")).Audit),
+    isListed: isAdmin,
+  },
   {
     path: "deploy",
     title: "Deploy",
-    View: lazy("the form", async () => (await import("./deploy.tsx")).Deploy),
-    isListed: () => versionStore.value?.caller?.role !== "viewer",
+    View: lazyPage(async () => (await import("./deploy.tsx")).Deploy),
+    isListed: mayDeploy,
   },
 ];
 const LOGIN_PREFIX = "#login=";
@@ -54,7 +76,9 @@ function App(): VNode {
   useStore(usageStore);
   const page = PAGES.find((entry) => entry.path === path);
   const problemCount = cluster?.problems?.size ?? 0;
-  const title = `${problemCount > 0 ? `(${problemCount}) ` : ""}${cluster?.tasks.get(name)?.name ?? (name || (page?.title ?? "Not found"))} · davit`;
+  const task = cluster?.tasks.get(name);
+  const subject = task === undefined ? titleOf(path, name) : displayName(task);
+  const title = `${problemCount > 0 ? `(${problemCount}) ` : ""}${subject || (page?.title ?? "Not found")} · davit`;
   useEffect(() => void (document.title = title), [title]);
   return (
     <>

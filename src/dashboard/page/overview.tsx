@@ -2,10 +2,12 @@
 
 import type { VNode } from "preact";
 import { formatBytes } from "../../cli/render/units.ts";
+import type { IngressRouteView } from "../../contract/ingress.ts";
 import type { ServiceView } from "../../contract/services.ts";
-import { sortedByName, type Cluster, problemsOf } from "../model/cluster.ts";
+import { type Cluster, problemsOf } from "../model/cluster.ts";
+import { displayName, groupServices, stackStatus } from "../model/stacks.ts";
 import { problemTone, serviceStatus, type Status } from "../model/status.ts";
-import { nowMs, usageStore } from "./live.ts";
+import { mayDeploy, nowMs, usageStore } from "./live.ts";
 import { NodeCards } from "./nodes.tsx";
 import { Notices } from "./notices.tsx";
 import {
@@ -22,8 +24,10 @@ import {
   useShowMore,
   RelativeTime,
 } from "./components.tsx";
+import { RouteLinks, useRoutes } from "./routes.tsx";
 
 const INITIAL_CARD_COUNT = 120;
+const MAX_ROUTES_ON_CARD = 2;
 /** A service's card mentions its last update for this long after the update has completed. */
 const RECENT_UPDATE_MS = 3_600_000;
 
@@ -54,10 +58,12 @@ function clusterStatus(cluster: Cluster): Status {
     : [problemTone(worstProblem), pluralize(cluster.problems.size, "problem")];
 }
 
-/** `children` is the heading. */
+/** Renders the services in groups, one for each stack. `children` is the heading. */
 export function ServiceCards({ cluster, children }: { readonly cluster: Cluster } & WithChildren): VNode {
   const [filterInput, matchesFilter] = useFilter("Filter services");
-  const services = sortedByName(cluster.services.values()).filter(({ id }) => !cluster.jobs.has(id));
+  const { value: routes = [] } = useRoutes(cluster);
+  const groups = groupServices(cluster.services.values());
+  const services = groups.flatMap((group) => group.services).filter(({ id }) => !cluster.jobs.has(id));
   const [visibleServices, showMoreButton] = useShowMore(
     services.filter((service) =>
       matchesFilter(`${service.name} ${service.image} ${serviceStatus(cluster, service)[1]}`),
@@ -71,24 +77,51 @@ export function ServiceCards({ cluster, children }: { readonly cluster: Cluster 
         {filterInput}
       </div>
       {services.length === 0 ? (
-        <p class="empty">
-          There are no services. <a href={href("deploy")}>Deploy a Compose file</a>
-        </p>
+        <p class="empty">There are no services. {mayDeploy() && <a href={href("deploy")}>Deploy a Compose file</a>}</p>
       ) : (
         visibleServices.length === 0 && <p class="empty">No service fits the filter.</p>
       )}
-      <div class="grid">
-        {visibleServices.map((service) => (
-          <ServiceCard key={service.id} cluster={cluster} service={service} />
-        ))}
-      </div>
+      {groups.map(({ kind, name, services: members }) => {
+        const visibleMembers = members.filter((service) => visibleServices.includes(service));
+        return (
+          visibleMembers.length > 0 && (
+            <section key={name} class="group" aria-label={kind === "stack" ? `Stack ${name}` : name}>
+              <p class="row">
+                <span class="title">{kind === "stack" ? <a href={href("stacks", name)}>Stack {name}</a> : name}</span>
+                <Badge status={stackStatus(cluster, members)} />
+              </p>
+              <ServiceGrid cluster={cluster} services={visibleMembers} routes={routes} />
+            </section>
+          )
+        );
+      })}
       {showMoreButton}
     </>
   );
 }
 
+type ServiceGridProps = {
+  readonly cluster: Cluster;
+  readonly services: readonly ServiceView[];
+  readonly routes: readonly IngressRouteView[];
+};
+
+export function ServiceGrid({ cluster, services, routes }: ServiceGridProps): VNode {
+  const routesByService = Map.groupBy(routes, ({ service }) => service);
+  return (
+    <div class="grid">
+      {services.map((service) => (
+        <div key={service.id} class={`card ${serviceStatus(cluster, service)[0]}`}>
+          <ServiceSummary cluster={cluster} service={service} />
+          <RouteLinks routes={routesByService.get(service.name) ?? []} limit={MAX_ROUTES_ON_CARD} />
+        </div>
+      ))}
+    </div>
+  );
+}
+
 /** Renders one service. Tasks on an unreachable node (`unseenSince` is set) do not count as running. */
-function ServiceCard({ cluster, service }: { readonly cluster: Cluster; readonly service: ServiceView }): VNode {
+function ServiceSummary({ cluster, service }: { readonly cluster: Cluster; readonly service: ServiceView }): VNode {
   const { id, name, image, healthy, desired } = service;
   const status = serviceStatus(cluster, service);
   const usage = usageStore.value?.services.find((entry) => entry.id === id);
@@ -98,9 +131,9 @@ function ServiceCard({ cluster, service }: { readonly cluster: Cluster; readonly
   const nodes = [...new Set(runningTasks?.flatMap(({ node }) => node ?? []))].sort();
   const { strategy, completedAt } = cluster.rollouts.get(id) ?? {};
   return (
-    <a class={`card ${status[0]}`} href={href("services", name)}>
+    <a class="summary" href={href("services", name)}>
       <span class="row apart">
-        <b>{name}</b>
+        <b>{displayName(service)}</b>
         <Badge status={status} />
       </span>
       <span class="dim cut">

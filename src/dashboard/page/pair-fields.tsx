@@ -60,7 +60,7 @@ export function PairFields({
 }
 
 /** Submits the form on Enter, as a single-line input does. Multi-line values are pasted, or typed with Shift+Enter. */
-function submitOnEnter(event: KeyboardEvent): void {
+export function submitOnEnter(event: KeyboardEvent): void {
   if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
   event.preventDefault();
   (event.currentTarget as HTMLTextAreaElement).form?.requestSubmit();

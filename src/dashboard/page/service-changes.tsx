@@ -3,8 +3,8 @@
 import type { VNode } from "preact";
 import type { ServiceDetailView, ServiceView } from "../../contract/services.ts";
 import { isFunction } from "../../core/model/function.ts";
-import { differences } from "../model/differences.ts";
 import type { Change } from "./dialog.tsx";
+import { Differences } from "./lazy-components.ts";
 import { clusterStore, useQuery } from "./live.ts";
 import { changedPairs, PairFields } from "./pair-fields.tsx";
 import { LoadingOrFailure } from "./components.tsx";
@@ -155,44 +155,4 @@ type DetailProps = {
 export function WithDetail({ id, index, renderDetail: show }: DetailProps): VNode {
   const { value, failure } = useQuery("GET /v1/services/{ref}", { ref: id }, index);
   return value === undefined ? <LoadingOrFailure failure={failure} description="the settings" /> : show(value);
-}
-
-/** Masks the values of environment variables, because they are often passwords and screens get shared. */
-export function maskValue(path: string, value: string): string {
-  return path.includes(".env.") ? "••••••" : value;
-}
-
-export function Differences({
-  detail,
-  from,
-  to,
-}: {
-  readonly detail: ServiceDetailView;
-  readonly from: number;
-  readonly to: number;
-}): VNode | null {
-  const [fromSpec, toSpec] = [from, to].map(
-    (number) => detail.versions.find(({ version }) => version === number)?.spec,
-  );
-  if (fromSpec === undefined || toSpec === undefined) return null;
-  // the number of replicas is not part of a version
-  const changes = differences(fromSpec, toSpec).filter(({ path }) => path !== "mode.replicas");
-  return (
-    <div class="differences">
-      {changes.map(({ path, before, after }) => (
-        <>
-          {before !== undefined && (
-            <del class="bad">
-              − {path}: {maskValue(path, before)}
-            </del>
-          )}
-          {after !== undefined && (
-            <ins class="good">
-              + {path}: {maskValue(path, after)}
-            </ins>
-          )}
-        </>
-      ))}
-    </div>
-  );
 }

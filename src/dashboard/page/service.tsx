@@ -6,9 +6,12 @@ import { useState } from "preact/hooks";
 import { shortImage } from "../../cli/render/units.ts";
 import type { VersionHistoryView } from "../../contract/rollouts.ts";
 import type { ServiceDetailView, ServiceView } from "../../contract/services.ts";
+import { isFunction } from "../../core/model/function.ts";
 import type { Cluster } from "../model/cluster.ts";
-import { flattenSettings } from "../model/differences.ts";
+import { serviceSettings } from "../model/service-settings.ts";
+import { displayName } from "../model/stacks.ts";
 import { serviceStatus } from "../model/status.ts";
+import { Differences } from "./differences.tsx";
 import { ChangeButton } from "./dialog.tsx";
 import { Graphs, Logs } from "./lazy-components.ts";
 import { mayChange, useQuery } from "./live.ts";
@@ -32,15 +35,14 @@ import {
   changeCommand,
   changeEnvironment,
   changeImage,
-  Differences,
   maintenance,
   restart,
   rollBack,
   scale,
-  maskValue,
   undoUpdate,
   WithDetail,
 } from "./service-changes.tsx";
+import { RouteLinks } from "./routes.tsx";
 import { Table } from "./table.tsx";
 import { TaskTable } from "./tasks.tsx";
 
@@ -98,7 +100,7 @@ function ServiceHeader({ cluster, service }: ServiceProps): VNode {
   ];
   return (
     <>
-      <Heading title={name} status={isJob ? ["quiet", "job"] : serviceStatus(cluster, service)}>
+      <Heading title={displayName(service)} status={isJob ? ["quiet", "job"] : serviceStatus(cluster, service)}>
         {isJob && (
           <a class="button" href={href("jobs", name)}>
             Runs
@@ -108,7 +110,9 @@ function ServiceHeader({ cluster, service }: ServiceProps): VNode {
       </Heading>
       <Facts
         facts={{
-          Image: shortImage(service.image),
+          Stack: displayName(service) === name && service.stack && <Link page="stacks" name={service.stack} />,
+          "Function's service": displayName(service) !== name && name,
+          Image: !isFunction(service) && shortImage(service.image),
           Version: service.version,
           Healthy:
             !isJob && `${service.healthy} of ${service.desired}${mode.kind === "global" ? ", one on each node" : ""}`,
@@ -118,7 +122,7 @@ function ServiceHeader({ cluster, service }: ServiceProps): VNode {
                 `${from === to ? from : `${from}–${to}`} → ${target}/${protocol}`,
             )
             .join(", "),
-          Routes: routes.map(({ host, path }) => host + path).join(", "),
+          Routes: routes.length > 0 && <RouteLinks routes={routes} />,
           "Last update": rollout?.isUnderWay === false && (
             <>
               <RelativeTime at={rollout.completedAt ?? rollout.startedAt} />: {describeOutcome(rollout)}
@@ -206,7 +210,9 @@ function Version({ detail, entry }: { readonly detail: ServiceDetailView; readon
       </div>
       <p>
         {comparedTo === undefined
-          ? `image ${shortImage(image)}`
+          ? isFunction({ image })
+            ? "a function"
+            : `image ${shortImage(image)}`
           : `Compared with version ${comparedTo}: ${changes.join(", ")}`}
       </p>
       {comparedTo !== undefined && <Differences detail={detail} from={comparedTo} to={version} />}
@@ -254,18 +260,17 @@ function Settings({ service }: ServiceProps): VNode {
   const renderDetail = ({ spec }: ServiceDetailView): VNode => (
     <Table
       itemsName="settings"
-      rows={flattenSettings(spec)}
-      keyOf={([path]) => path}
-      columns={{ Setting: ([path]) => path, Value: (setting) => <code>{maskValue(...setting)}</code> }}
+      rows={serviceSettings(spec)}
+      keyOf={({ key, value }) => `${key} ${value}`}
+      columns={{ Setting: ({ key }) => key, Value: ({ value }) => <code>{value}</code> }}
     />
   );
   return (
     <>
-      {command && (
-        <p class="tools">
-          <ChangeButton change={command} />
-        </p>
-      )}
+      <div class="row tools">
+        <p class="dim">The current version, with the keys of a Compose file. Most defaults are not listed.</p>
+        <span class="end">{command && <ChangeButton change={command} />}</span>
+      </div>
       <WithDetail id={service.id} index={service.index} renderDetail={renderDetail} />
     </>
   );

@@ -2,14 +2,16 @@
 // shell.
 
 import type { VNode } from "preact";
-import { formatBytes, shortImage } from "../../cli/render/units.ts";
+import { formatBytes } from "../../cli/render/units.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import { sortedByName } from "../model/cluster.ts";
+import { displayName } from "../model/stacks.ts";
 import { taskStatus } from "../model/status.ts";
 import { Logs, Shell } from "./lazy-components.ts";
 import { clusterStore, hasShell, usageStore, useQuery } from "./live.ts";
 import {
   Badge,
+  describeImage,
   Facts,
   Heading,
   href,
@@ -61,7 +63,7 @@ export function TaskTable({
       keyOf={({ id }) => id}
       textOf={(task) => [task.name, task.node, task.image, task.reason, taskStatus(task)[1]].join(" ")}
       columns={{
-        Task: ({ name, service }) => <a href={href("services", service)}>{name}</a>,
+        Task: (task) => <a href={href("services", task.service)}>{displayName(task)}</a>,
         State: (task) => (
           <>
             <Badge status={taskStatus(task)} /> <span class="dim">{describeReason(task)}</span>
@@ -121,12 +123,12 @@ function TaskPage({ cluster, name: id, tab }: PageProps): VNode {
     );
   return (
     <>
-      <Heading title={task.name} status={taskStatus(task)} />
+      <Heading title={displayName(task)} status={taskStatus(task)} />
       <Facts
         facts={{
           Service: <Link page="services" name={task.service} />,
           Node: <Link page="nodes" name={task.node} />,
-          Image: shortImage(task.image),
+          Image: describeImage(task.image),
           Address: task.address,
           Reason: describeReason(task),
           "Health check": task.probeAnswer,

@@ -1,0 +1,81 @@
+// Derives the state of a volume's backups, the progress of a running operation, and the result of the last one. Pure.
+
+import type { EventView } from "../../contract/system.ts";
+import type { VolumeView } from "../../contract/volumes.ts";
+import { isCurrentFailure } from "../../core/facts/volume-backups.ts";
+import type { Status, Tone } from "./status.ts";
+
+export type Activity = {
+  readonly tone: Tone;
+  readonly title: string;
+  readonly details: readonly string[];
+  /** When a running operation started, or when a finished one ended. */
+  readonly at?: string;
+};
+
+const OPERATION_NOUNS = { backup: "backup", verify: "test restore", restore: "restore" } as const;
+const RUNNING_LABELS = { backup: "backing up", verify: "testing a restore", restore: "restoring" } as const;
+
+/** The events that end an operation. A restore has succeeded only when its data is in place, not when it has arrived. */
+const RESULTS: Readonly<Record<string, Status>> = {
+  "volume.backed_up": ["good", "The backup is complete"],
+  "volume.backup_failed": ["bad", "The backup failed"],
+  "volume.backup_verified": ["good", "The test restore succeeded"],
+  "volume.verify_failed": ["bad", "The test restore failed"],
+  "volume.restore_failed": ["bad", "The restore failed"],
+  "volume.imported": ["good", "The volume's data was replaced"],
+  "volume.located": ["good", "The volume uses the data on another node"],
+  "volume.moved": ["good", "The volume was moved"],
+  "volume.transfer_ended": ["bad", "The transfer was cancelled, and the volume keeps its previous data"],
+};
+
+export function backupStatus({ backup, transfer }: VolumeView): Status {
+  if (transfer !== undefined && transfer.from === undefined) return ["busy", "replacing its data"];
+  if (backup === undefined) return ["quiet", "no backups"];
+  const { run, obstacles, failures, warnings, lastAt } = backup;
+  if (run !== undefined) return run.isOverdue === true ? ["warn", "overdue"] : ["busy", RUNNING_LABELS[run.kind]];
+  if (obstacles !== undefined) return ["bad", "cannot be backed up"];
+  const failure = failures?.find((candidate) => isCurrentFailure(candidate, backup));
+  if (failure !== undefined) return ["bad", `${OPERATION_NOUNS[failure.kind]} failed`];
+  if (lastAt === undefined) return ["quiet", "no backup yet"];
+  return warnings === undefined ? ["good", "backed up"] : ["warn", "backed up with a warning"];
+}
+
+/** Describes the operation that is running. A restore first downloads the backup (`run`), then swaps it in. */
+export function progressOf({ backup, transfer }: VolumeView): Activity | undefined {
+  const running = (title: string, detail: string, message: string | undefined): Activity => ({
+    tone: message === undefined ? "busy" : "warn",
+    title,
+    details: [detail, ...(message === undefined ? [] : [`davit is waiting, and tries again: ${message}`])],
+  });
+  if (transfer !== undefined) {
+    const { from, to, isHeld, message } = transfer;
+    const title = from === undefined ? `Putting the new data in place on ${to}` : `Moving from ${from} to ${to}`;
+    return running(title, `The volume's services ${isHeld ? "stop until this is done" : "keep running"}.`, message);
+  }
+  if (backup?.run === undefined) return undefined;
+  const { kind, since, message } = backup.run;
+  const detail =
+    kind === "restore"
+      ? "davit is downloading the backup. Until it has arrived, the volume keeps its present data."
+      : "The volume's services keep running.";
+  return { ...running(`The ${OPERATION_NOUNS[kind]} is running`, detail, message), at: since };
+}
+
+/**
+ * Returns the result of the last operation. `events` are the volume's own, oldest first. `since` is the start of the
+ * newest operation that the page knows of: the result of an earlier one must not be taken for its result.
+ */
+export function resultOf({ backup }: VolumeView, events: readonly EventView[], since = ""): Activity | undefined {
+  const index = events.findLastIndex(({ type }) => type in RESULTS);
+  const event = events[index];
+  const [tone, title] = RESULTS[event?.type ?? ""] ?? [];
+  if (event === undefined || tone === undefined || title === undefined || event.at < since) return undefined;
+  const { type, at, message } = event;
+  if (type === "volume.backed_up" && backup?.warnings !== undefined)
+    return { tone: "warn", title: `${title}, with a warning`, details: [message], at };
+  const start = events.slice(0, index).findLast((other) => /^volume\.(restoring|importing)$/.test(other.type));
+  return type === "volume.imported" && start?.type === "volume.restoring"
+    ? { tone, title: "The restore is complete", details: [start.message, message], at }
+    : { tone, title, details: [message], at };
+}

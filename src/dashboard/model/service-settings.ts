@@ -1,0 +1,228 @@
+// Translates a service's specification back to the keys of a Compose file, so that users see the words that they wrote.
+// Services, volumes and networks appear under their full names, as everywhere else in the dashboard. Pure.
+
+import type { HealthSpec, Probe } from "../../contract/container.ts";
+import type { IngressSpec } from "../../contract/ingress-spec.ts";
+import type * as specs from "../../contract/service-spec.ts";
+import type { CountOrPercent, UpdatePolicy, UpdateStrategy } from "../../contract/update-policy.ts";
+import { DEFAULT_SETTLE_MS } from "../../core/model/service-spec.ts";
+import { DEFAULT_UPDATE } from "../../core/model/update-policy.ts";
+import { renderConstraint } from "../../core/place/constraint.ts";
+import { containerSettings } from "./container-settings.ts";
+import {
+  converted,
+  duration,
+  fields,
+  groupedByKey,
+  items,
+  masked,
+  nonEmpty,
+  nonZero,
+  type Setting,
+  settingsAt,
+  size,
+} from "./settings.ts";
+
+/** For fields that have no key, or that `serviceSettings` shows together with another field. */
+const omitted = (): readonly Setting[] => [];
+const durationUnlessZero = (ms: number): string | undefined => duration(nonZero(ms));
+
+const placementSettings = fields<specs.PlacementSpec>({
+  constraints: items("deploy.placement.constraints", renderConstraint),
+  spreadOver: items("deploy.placement.preferences", (spread) => ({ spread })),
+  maxPerNode: converted("deploy.placement.max_replicas_per_node", nonZero),
+  platforms: items("platform"),
+  affinity: items("x-davit.affinity"),
+  antiAffinity: items("x-davit.anti_affinity"),
+  with: "x-davit.with",
+  priority: "x-davit.priority",
+  preempt: "x-davit.preempt",
+  strategy: "x-davit.strategy",
+});
+
+const templateSettings = fields<specs.TaskTemplate>({
+  container: containerSettings,
+  ports: items("ports", describePort),
+  networks: items("networks", ({ network, aliases }) => (aliases.length === 0 ? network : { [network]: { aliases } })),
+  health: omitted,
+  resources: converted("deploy.resources", describeResources),
+  placement: placementSettings,
+  restart: fields<specs.RestartPolicy>({
+    condition: "deploy.restart_policy.condition",
+    delayMs: converted("deploy.restart_policy.delay", duration),
+    maxAttempts: converted("deploy.restart_policy.max_attempts", nonZero),
+    windowMs: converted("deploy.restart_policy.window", durationUnlessZero),
+  }),
+  settleMs: converted("x-davit.settle", (ms) => (ms === DEFAULT_SETTLE_MS ? undefined : duration(ms))),
+  onLeaseLost: converted("x-davit.on_lease_lost", (action) => (action === "keep" ? undefined : action)),
+  leaseMs: converted("x-davit.lease", duration),
+});
+
+const jobSettings = fields<specs.JobSpec>({
+  schedule: "x-davit.schedule",
+  after: converted("x-davit.after", nonEmpty),
+  overlap: "x-davit.job.overlap",
+  startingDeadlineMs: converted("x-davit.job.starting_deadline", duration),
+  timeoutMs: converted("x-davit.job.timeout", durationUnlessZero),
+  keptRuns: "x-davit.job.history",
+});
+
+const endpointSettings = fields<specs.EndpointSpec>({
+  names: items("container_name"),
+  endpointMode: "deploy.endpoint_mode",
+  balance: "x-davit.balance",
+  drainMs: converted("x-davit.drain", duration),
+  policy: converted("x-davit.policy", (callers) =>
+    callers.map(({ from, ports }) => ({ from, ports: ports.map(({ port, protocol }) => `${port}/${protocol}`) })),
+  ),
+});
+
+const specSettings = fields<specs.ServiceSpec>({
+  name: omitted,
+  stack: omitted,
+  template: templateSettings,
+  imageCheck: omitted,
+  exposed: "expose",
+  ingress: items("x-davit.ingress", describeRoute),
+  dependsOn: (dependencies) =>
+    dependencies.flatMap(({ service, condition, required, restart }) =>
+      settingsAt(`depends_on.${service}`, {
+        condition,
+        required: required && undefined,
+        restart: restart || undefined,
+      }),
+    ),
+  links: items("links", ({ service, name }) => `${service}:${name}`),
+  mode: modeSettings,
+  labels: "deploy.labels",
+  update: (policy) => policySettings("update", policy),
+  rollback: (policy) => policySettings("rollback", policy),
+  job: jobSettings,
+  reach: endpointSettings,
+  replaceAfterMs: converted("x-davit.replace_after", duration),
+  scale: converted("x-davit.scale", ({ min, idleMs }) => ({ min, idle: duration(idleMs) })),
+  rebalance: "x-davit.rebalance",
+});
+
+/** Lists the settings of a service: first the plain keys, then those under `deploy`, then those under `x-davit`. */
+export function serviceSettings(spec: specs.ServiceSpec): readonly Setting[] {
+  const sectionOf = ({ key }: Setting): number => ["deploy.", "x-davit."].findIndex((start) => key.startsWith(start));
+  const settings = [...specSettings(spec), ...healthSettings(spec.template.health, spec.imageCheck)];
+  return groupedByKey(settings).toSorted((a, b) => sectionOf(a) - sectionOf(b));
+}
+
+function modeSettings(mode: specs.ServiceMode): readonly Setting[] {
+  if (mode.kind === "replicated") return settingsAt("deploy.replicas", mode.replicas);
+  if (mode.kind !== "replicated-job") return settingsAt("deploy.mode", mode.kind);
+  const { kind, completions, concurrency } = mode;
+  return [
+    ...settingsAt("deploy", { mode: kind, replicas: nonZero(concurrency) ?? completions }),
+    ...settingsAt("x-davit.job.completions", concurrency === 0 ? undefined : completions),
+  ];
+}
+
+function describePort({ target, published: { from, to }, protocol, mode, hostIp, names }: specs.PortSpec): unknown {
+  const published = from === to ? from : `${from}-${to}`;
+  if (mode === "host" || names !== undefined)
+    return { target, published, protocol, mode, host_ip: hostIp, name: names?.join(", ") };
+  return `${hostIp === undefined ? "" : `${hostIp}:`}${published}:${target}${protocol === "tcp" ? "" : `/${protocol}`}`;
+}
+
+function describeResources({ limits, reservations }: specs.ResourceSpec): object {
+  const generic = Object.entries(reservations.generic).map(([kind, value]) => ({
+    discrete_resource_spec: { kind, value },
+  }));
+  return {
+    limits: { cpus: nonZero(limits.cpus), memory: size(nonZero(limits.memoryBytes)), pids: nonZero(limits.pids) },
+    reservations: {
+      cpus: nonZero(reservations.cpus),
+      memory: size(nonZero(reservations.memoryBytes)),
+      generic_resources: nonEmpty(generic),
+    },
+  };
+}
+
+/** `overriddenFields` are the times that replace those of the image's own HEALTHCHECK. */
+function healthSettings(health: HealthSpec, overriddenFields: readonly string[] = []): readonly Setting[] {
+  const { probe } = health;
+  const timing = (field: specs.HealthTimingField): number | undefined =>
+    probe.kind === "image" && !overriddenFields.includes(field) ? undefined : health[field];
+  if (probe.kind === "none") return settingsAt("healthcheck.disable", true);
+  const [key, check] = describeProbe(probe);
+  return settingsAt(key, {
+    ...check,
+    interval: duration(timing("intervalMs")),
+    timeout: duration(timing("timeoutMs")),
+    retries: timing("retries"),
+    start_period: duration(timing("startPeriodMs")),
+    start_interval: duration(timing("startIntervalMs")),
+  });
+}
+
+function describeProbe(probe: Probe): readonly [key: string, check: object] {
+  if (probe.kind === "image") return ["healthcheck", {}];
+  if (probe.kind === "command") return ["healthcheck", { test: ["CMD", ...probe.argv] }];
+  if (probe.kind === "shell") return ["healthcheck", { test: probe.command }];
+  const { kind, ...options } = probe;
+  return ["x-davit.health", { [kind]: options }];
+}
+
+/** Omits the values that equal davit's defaults, which would otherwise take twelve rows for each service. */
+function policySettings(name: "update" | "rollback", policy: UpdatePolicy): readonly Setting[] {
+  const changed = <Field extends keyof UpdatePolicy>(field: Field): UpdatePolicy[Field] | undefined =>
+    policy[field] === DEFAULT_UPDATE[field] ? undefined : policy[field];
+  const { parallelismPercent: percent, progressDeadlineMs, strategy } = policy;
+  return [
+    ...settingsAt(`deploy.${name}_config`, {
+      parallelism: changed("parallelism"),
+      delay: duration(changed("delayMs")),
+      order: changed("order"),
+      failure_action: changed("failureAction"),
+      max_failure_ratio: changed("maxFailureRatio"),
+      monitor: duration(changed("monitorMs")),
+    }),
+    ...settingsAt(`x-davit.${name}`, {
+      ...(strategy && describeStrategy(strategy)),
+      parallelism: percent === undefined ? undefined : describeCount({ percent }),
+      progress_deadline: duration(progressDeadlineMs),
+    }),
+  ];
+}
+
+function describeStrategy(strategy: UpdateStrategy): object {
+  const common = { strategy: strategy.kind, hold: duration(strategy.holdMs) ?? "until-promoted" };
+  return strategy.kind === "canary"
+    ? { ...common, canaries: describeCount(strategy.canaries), weight: strategy.weight }
+    : { ...common, keep: duration(strategy.keepMs) };
+}
+
+function describeCount(count: CountOrPercent): string | number {
+  return "tasks" in count ? count.tasks : `${count.percent}%`;
+}
+
+/** Omits password hashes and the HTML of pages, and masks request headers, which may hold tokens. */
+function describeRoute(route: IngressSpec): object {
+  const { host, path, port, tls, protocol, sticky, rateLimit, allow, deny } = route;
+  return {
+    host,
+    path,
+    port,
+    tls,
+    http: route.plainHttp === true ? "serve" : undefined,
+    protocol,
+    sticky,
+    strip_path: route.stripPath,
+    timeout: duration(route.responseTimeoutMs),
+    tunnel_timeout: duration(route.tunnelTimeoutMs),
+    max_body: size(route.maxBodyBytes),
+    users: route.users?.map(({ name }) => name),
+    request_headers: masked(route.requestHeaders),
+    response_headers: route.responseHeaders,
+    rate_limit: rateLimit && { requests: rateLimit.requests, per: duration(rateLimit.perMs) },
+    allow,
+    deny,
+    maintenance_page: route.maintenancePage === undefined ? undefined : "…",
+    error_pages: route.errorPages && Object.fromEntries(Object.keys(route.errorPages).map((status) => [status, "…"])),
+    access_log: route.accessLog,
+  };
+}

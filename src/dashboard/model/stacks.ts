@@ -1,0 +1,66 @@
+// Groups services by stack, names functions, and sums up the state of a stack. Pure.
+
+import type { ServiceView } from "../../contract/services.ts";
+import { functionStackName, isFunction } from "../../core/model/function.ts";
+import { type Cluster, sortedByName } from "./cluster.ts";
+import { runStatus, serviceStatus, type Status, type Tone } from "./status.ts";
+
+/** A service, a job or a task. */
+type Workload = { readonly name: string; readonly stack?: string; readonly image: string };
+
+export type ServiceGroup = { readonly services: readonly ServiceView[] } & (
+  | { readonly kind: "stack"; readonly name: string }
+  /** The services of `davit function deploy`, whose stacks users do not know. */
+  | { readonly kind: "functions"; readonly name: "Functions" }
+  | { readonly kind: "other"; readonly name: "Without a stack" }
+);
+
+const TONES_WORST_FIRST: readonly Tone[] = ["bad", "warn", "busy", "good", "quiet"];
+
+/**
+ * Returns the name that the user knows. `davit function deploy hello.ts` creates the service fn-hello_hello, which is
+ * shown as hello, and its tasks as hello.1. All other names stay as they are.
+ */
+export function displayName({ name, stack, image }: Workload): string {
+  if (!isFunction({ image })) return name;
+  const shortName = name.slice(`${stack}_`.length);
+  const functionName = stack?.slice(functionStackName("").length) ?? "";
+  return stack === functionStackName(functionName) && shortName.startsWith(functionName) ? shortName : name;
+}
+
+/** Returns the stacks in the order of their names, then the functions, then the services without a stack. */
+export function groupServices(services: Iterable<ServiceView>): readonly ServiceGroup[] {
+  const {
+    stack: inStacks = [],
+    functions = [],
+    other = [],
+  } = Object.groupBy(sortedByName(services), (service) => {
+    if (service.stack === undefined) return "other";
+    return displayName(service) === service.name ? "stack" : "functions";
+  });
+  const stacks = [...Map.groupBy(inStacks, ({ stack = "" }) => stack)].map(([name, members]): ServiceGroup => ({
+    kind: "stack",
+    name,
+    services: members,
+  }));
+  const groups: readonly ServiceGroup[] = [
+    ...sortedByName(stacks),
+    { kind: "functions", name: "Functions", services: functions },
+    { kind: "other", name: "Without a stack", services: other },
+  ];
+  return groups.filter((group) => group.services.length > 0);
+}
+
+/** Returns the worst status among the services, and says how many have it unless all do. A job counts if it failed. */
+export function stackStatus(cluster: Cluster, services: readonly ServiceView[]): Status {
+  const statuses = services.map((service): Status => {
+    const job = cluster.jobs.get(service.id);
+    if (job === undefined) return serviceStatus(cluster, service);
+    return runStatus(job.lastRun)[0] === "bad" ? ["bad", "failed"] : ["quiet", "only jobs"];
+  });
+  const [worst] = statuses.toSorted(([a], [b]) => TONES_WORST_FIRST.indexOf(a) - TONES_WORST_FIRST.indexOf(b));
+  const [tone, label]: Status = worst ?? ["quiet", "empty"];
+  const count = statuses.filter((status) => status[1] === label).length;
+  const isSummary = tone === "good" || tone === "quiet" || count === statuses.length;
+  return [tone, isSummary ? label : `${count} of ${statuses.length}: ${label}`];
+}

@@ -1,0 +1,144 @@
+// Renders the images that services use, with a check for newer ones, and the images that the cluster stores itself.
+
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import { formatBytes, shortImage } from "../../cli/render/units.ts";
+import type { ImageCheckView, ImageView } from "../../contract/images.ts";
+import type { ServiceView } from "../../contract/services.ts";
+import { isFunction } from "../../core/model/function.ts";
+import { hexOf, isClusterImage, shortReference } from "../../core/model/image.ts";
+import { sortedByName } from "../model/cluster.ts";
+import type { Status } from "../model/status.ts";
+import { Badge, FailureNotice, Heading, Links, LoadingOrFailure, type PageProps, RelativeTime } from "./components.tsx";
+import { type Change, ChangeButton, useSubmission } from "./dialog.tsx";
+import { mayChange, useLastEvent, useQuery } from "./live.ts";
+import { callApi } from "./socket.ts";
+import { Table } from "./table.tsx";
+
+const CHECK_STATUSES = {
+  current: ["good", "up to date"],
+  outdated: ["warn", "newer image available"],
+  unknown: ["quiet", "cannot be checked"],
+} as const;
+
+/** An image with the services that use it. They all have the same image and digest as the `first`. */
+type UsedImage = { readonly name: string; readonly services: readonly ServiceView[]; readonly first: ServiceView };
+
+export function Images(props: PageProps): VNode {
+  return (
+    <>
+      <Heading title="Images" />
+      <UsedImages {...props} />
+      <h2>Stored in the cluster</h2>
+      <StoredImages />
+    </>
+  );
+}
+
+/** Asks the registries only on request, because that takes seconds and reaches other people's servers. */
+function UsedImages({ cluster }: PageProps): VNode {
+  const [checks, setChecks] = useState<readonly ImageCheckView[]>();
+  const { isBusy, failure, submit } = useSubmission();
+  const users = Map.groupBy(
+    sortedByName(cluster.services.values()).filter((service) => !isFunction(service)),
+    ({ image, imageDigest }) => `${shortImage(image)} ${imageDigest}`,
+  );
+  const rows = sortedByName<UsedImage>(
+    [...users].map(([name, services]) => ({ name, services, first: services[0] as ServiceView })),
+  );
+  return (
+    <>
+      <div class="row section">
+        <h2>Used by services</h2>
+        {rows.some(({ first }) => !isClusterImage(first.image)) && (
+          <button onClick={() => submit(async () => setChecks(await callApi("GET /v1/image-checks", {})))}>
+            {isBusy ? "Asking the registries…" : "Check for newer images"}
+          </button>
+        )}
+      </div>
+      <FailureNotice failure={failure} />
+      {checks?.some(({ state }) => state === "outdated") && (
+        <p class="notice warn">To get the newer images, run davit deploy --pull in the folder of their stack.</p>
+      )}
+      <Table
+        itemsName="images in use"
+        rows={rows}
+        keyOf={({ name }) => name}
+        textOf={({ name, services }) => [name, ...services.map((service) => service.name)].join(" ")}
+        columns={{
+          Name: ({ first }) => shortImage(first.image),
+          Source: ({ first }) => (isClusterImage(first.image) ? "this cluster" : "a registry"),
+          Digest: ({ first: { imageDigest } }) =>
+            imageDigest && <code title={imageDigest}>{hexOf(imageDigest).slice(0, 12)}</code>,
+          "Used by": ({ services }) => <Links page="services" names={services.map(({ name }) => name)} />,
+          ...(checks && { State: ({ first }: UsedImage) => <CheckResult service={first} checks={checks} /> }),
+        }}
+      />
+    </>
+  );
+}
+
+type CheckResultProps = { readonly service: ServiceView; readonly checks: readonly ImageCheckView[] };
+
+/** Renders nothing if the service got another image after the check. */
+function CheckResult({ service, checks }: CheckResultProps): VNode | null {
+  const check = checks.find(
+    (entry) => entry.service === service.name && entry.image === service.image && entry.digest === service.imageDigest,
+  );
+  if (check === undefined) return null;
+  return (
+    <>
+      <Badge status={CHECK_STATUSES[check.state]} /> <span class="dim">{check.reason}</span>
+    </>
+  );
+}
+
+function StoredImages(): VNode {
+  const { value, failure } = useQuery("GET /v1/images", {}, useLastEvent());
+  if (value === undefined) return <LoadingOrFailure failure={failure} description="the stored images" />;
+  return (
+    <Table
+      itemsName="stored images"
+      hint="davit image push and davit deploy --build send images to the cluster, so that you need no registry."
+      rows={value}
+      keyOf={({ stack = "", reference }) => `${stack} ${reference}`}
+      columns={{
+        Name: ({ reference }) => shortReference(reference),
+        State: (image) => <Badge status={storedImageStatus(image)} />,
+        Stack: ({ stack = "all" }) => stack,
+        Platform: ({ platform }) => platform,
+        Size: ({ sizeBytes }) => formatBytes(sizeBytes),
+        Pushed: ({ pushedAt }) => <RelativeTime at={pushedAt} />,
+        "Used by": ({ services }) => (services.length === 0 ? "nothing" : <Links page="services" names={services} />),
+        Actions: (image) =>
+          mayChange(image) &&
+          (image.isCurrent || image.services.length === 0) && <ChangeButton change={removeImage(image, value)} />,
+      }}
+    />
+  );
+}
+
+function storedImageStatus({ isCurrent, isComplete }: ImageView): Status {
+  if (!isComplete) return ["warn", "incomplete: push it again"];
+  return isCurrent ? ["good", "current"] : ["quiet", "earlier"];
+}
+
+/** A request without a stack also removes the stacks' own entries for the same image, so the dialog names them. */
+function removeImage({ name, reference, stack, services }: ImageView, allImages: readonly ImageView[]): Change {
+  const subject = shortReference(reference);
+  const otherStacks = allImages.flatMap((other) =>
+    stack === undefined && other.reference === reference ? (other.stack ?? []) : [],
+  );
+  const isNeeded = services.length > 0;
+  const effect = isNeeded
+    ? `Versions of ${services.join(", ")} need this image, so it stays until they are gone. It only loses the name ${name}: later deployments cannot use that name until you push it again.`
+    : "davit deletes the image from the coordinator and all nodes.";
+  return {
+    verb: "Remove",
+    subject,
+    effect: otherStacks.length === 0 ? effect : `${effect} This also applies to the stacks ${otherStacks.join(", ")}.`,
+    isDestructive: true,
+    successMessage: `The ${isNeeded ? `name ${name}` : `image ${subject}`} was removed`,
+    run: () => callApi("DELETE /v1/images/{name}", { name: subject, ...(stack && { stack }) }),
+  };
+}

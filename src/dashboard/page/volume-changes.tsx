@@ -1,0 +1,156 @@
+// Defines the actions that a user can perform on a volume, each with its confirmation dialog.
+
+import type { VNode } from "preact";
+import { formatBytes } from "../../cli/render/units.ts";
+import type { SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
+import type { VolumeView } from "../../contract/volumes.ts";
+import { type Cluster, sortedByName } from "../model/cluster.ts";
+import { DateTime, Facts } from "./components.tsx";
+import type { Change } from "./dialog.tsx";
+import { mayChange } from "./live.ts";
+import { callApi } from "./socket.ts";
+import { Store } from "./store.ts";
+
+/** The start of the last operation that this tab has requested, by volume id. */
+export const requestTimeStore = new Store<ReadonlyMap<string, string>>(new Map());
+
+async function startOperation(id: string, request: Promise<VolumeBackupView>): Promise<void> {
+  const { run } = await request;
+  if (run !== undefined) requestTimeStore.set(new Map(requestTimeStore.value).set(id, run.since));
+}
+
+/** Whether the user may start an operation now. A volume runs one at a time. */
+export function mayStartOperation(volume: VolumeView): boolean {
+  return mayChange(volume) && volume.backup?.run === undefined && volume.transfer === undefined;
+}
+
+/** Returns undefined for a volume that has no data of its own on a node. */
+export function backUp({ id: ref, name, nodes, driver, replaced, backup }: VolumeView): Change | undefined {
+  if (nodes.length === 0 || driver !== "local" || replaced !== undefined) return undefined;
+  const repository = backup?.repository;
+  return {
+    verb: "Back up now",
+    subject: name,
+    effect: `davit copies the volume to ${repository ?? "a repository, which later backups also use"}. Its services keep running.`,
+    successMessage: `The backup of ${name} has started`,
+    fields: (
+      <>
+        {nodes.length > 1 && <NodeField label="Back up the data on" names={nodes} />}
+        {repository === undefined && <RepositoryField />}
+      </>
+    ),
+    run: (field) => {
+      const [place, node] = [field("repository").trim(), field("node")];
+      const body = { ...(place && { repository: place }), ...(node && { node }) };
+      return startOperation(ref, callApi("POST /v1/volumes/{ref}/backup", { ref, body }));
+    },
+  };
+}
+
+function RepositoryField(): VNode {
+  return (
+    <>
+      <label>
+        Repository
+        <input name="repository" required placeholder="NODE:/srv/backups" autocapitalize="off" spellcheck={false} />
+      </label>
+      <p class="dim">
+        Name a folder of another node, so that the backups survive the loss of this one. They are encrypted with the
+        secret volume_backup_password; to know that password, create the secret first. Schedules, SFTP and S3 are set
+        under x-davit.backup in the Compose file.
+      </p>
+    </>
+  );
+}
+
+function NodeField({ label, names }: { readonly label: string; readonly names: readonly string[] }): VNode {
+  return (
+    <label>
+      {label}
+      <select name="node" required>
+        <option value="">Choose a node</option>
+        {names.map((name) => (
+          <option>{name}</option>
+        ))}
+      </select>
+    </label>
+  );
+}
+
+export function testRestore({ id: ref, name, backup }: VolumeView): Change | undefined {
+  if (backup?.lastAt === undefined) return undefined;
+  return {
+    verb: "Test the last backup",
+    confirm: "Test",
+    subject: name,
+    effect:
+      "davit restores the newest backup beside the volume, compares the two, and deletes the copy. The volume does not change, but its disk needs space for the copy.",
+    successMessage: `The test restore of ${name} has started`,
+    run: () => startOperation(ref, callApi("POST /v1/volumes/{ref}/backup/verify", { ref })),
+  };
+}
+
+/** If no node with the volume's data answers, the user chooses the node to which the backup is restored. */
+export function restore(cluster: Cluster, volume: VolumeView, { id, at, bytes, isIncomplete }: SnapshotView): Change {
+  const { id: ref, name, nodes } = volume;
+  const readyNodes = sortedByName(cluster.nodes.values()).flatMap((node) =>
+    node.presence === "ready" ? node.name : [],
+  );
+  const needsNode = !nodes.some((node) => readyNodes.includes(node));
+  const staleData = needsNode
+    ? `It stays on ${nodes.join(", ")} as stale data`
+    : `It stays as stale data in a volume named ${name}.replaced-…`;
+  return {
+    verb: "Restore",
+    confirm: "Replace the data",
+    subject: name,
+    effect: `This backup replaces all data of ${name}. Whatever was written after the backup will no longer be in the volume.`,
+    isDestructive: true,
+    successMessage: `The restore of ${name} has started`,
+    fields: (
+      <>
+        <Facts
+          facts={{ Backup: id, "Made at": <DateTime at={at} />, Size: bytes !== undefined && formatBytes(bytes) }}
+        />
+        {isIncomplete && <p class="notice bad">This backup failed, and lacks the files that could not be read.</p>}
+        <p>davit downloads the backup first. {describeRestart(volume)}</p>
+        {nodes.length > 0 && (
+          <p>
+            The present data is not deleted. {staleData}, and you can switch back to it on this page until you run davit
+            volume prune.
+          </p>
+        )}
+        {needsNode && <NodeField label="No node with its data answers. Restore it to" names={readyNodes} />}
+      </>
+    ),
+    run: (field) => {
+      const body = { snapshot: id, ...(needsNode && { node: field("node") }) };
+      return startOperation(ref, callApi("POST /v1/volumes/{ref}/restore", { ref, body }));
+    },
+  };
+}
+
+function describeRestart({ services = [] }: VolumeView): string {
+  return services.length === 0
+    ? "No service uses the volume."
+    : `Then it stops ${services.join(", ")} and starts ${services.length === 1 ? "it" : "them"} again with that data.`;
+}
+
+/** Stale data is either a volume of its own (`ref` is its id), or an old copy of the volume on `node`. */
+export type StaleData = {
+  readonly ref: string;
+  readonly description: string;
+  readonly node: string | undefined;
+  readonly lastUsedAt: string | undefined;
+};
+
+export function switchToStaleData(volume: VolumeView, { ref, description, node }: StaleData): Change {
+  return {
+    verb: "Switch back",
+    confirm: "Replace the data",
+    subject: volume.name,
+    effect: `davit makes ${description} on ${node} the data of ${volume.name}. ${describeRestart(volume)} The present data stays as stale data.`,
+    isDestructive: true,
+    run: () => callApi("POST /v1/volumes/{ref}/use", { ref, body: ref === volume.id && node ? { node } : {} }),
+  };
+}

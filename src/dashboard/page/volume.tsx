@@ -1,0 +1,218 @@
+// Renders the page of one volume: the progress or result of its last operation, its snapshots, and its stale data.
+
+import type { VNode } from "preact";
+import { useRef, useState } from "preact/hooks";
+import { formatBytes } from "../../cli/render/units.ts";
+import type { EventView } from "../../contract/system.ts";
+import type { VolumeView } from "../../contract/volumes.ts";
+import { backupStatus, progressOf, resultOf } from "../model/backups.ts";
+import { type Cluster, sortedByName } from "../model/cluster.ts";
+import { runStatus, serviceStatus } from "../model/status.ts";
+import {
+  Badge,
+  DateTime,
+  Facts,
+  FailureNotice,
+  Heading,
+  Link,
+  Links,
+  LoadingOrFailure,
+  NotFound,
+  type PageProps,
+  RelativeTime,
+} from "./components.tsx";
+import { ChangeButton } from "./dialog.tsx";
+import { useQuery, useStream } from "./live.ts";
+import { Notices } from "./notices.tsx";
+import { useStore } from "./store.ts";
+import { Table } from "./table.tsx";
+import {
+  backUp,
+  mayStartOperation,
+  requestTimeStore,
+  restore,
+  type StaleData,
+  switchToStaleData,
+  testRestore,
+} from "./volume-changes.tsx";
+
+/** The last result is searched among this many events of the cluster. It is the most that the API allows. */
+const SEARCHED_EVENT_COUNT = 1_000;
+
+type VolumeProps = { readonly cluster: Cluster; readonly volume: VolumeView };
+
+export function VolumePage({ cluster, name }: PageProps): VNode {
+  const volume = [...cluster.volumes.values()].find((candidate) => candidate.name === name);
+  if (volume === undefined) return <NotFound description={`volume ${name}`} />;
+  const { replaced, replicas } = volume;
+  const hasBackups = replaced === undefined && replicas === undefined;
+  return (
+    <>
+      <Heading
+        title={name}
+        status={hasBackups ? backupStatus(volume) : ["quiet", replaced ? "stale data" : "per replica"]}
+      >
+        {mayStartOperation(volume) &&
+          [backUp(volume), testRestore(volume)].map((change) => change && <ChangeButton change={change} />)}
+      </Heading>
+      <VolumeFacts cluster={cluster} volume={volume} />
+      <Notices cluster={cluster} page="volumes" name={name} />
+      {hasBackups && (
+        <>
+          <LastOperation volume={volume} />
+          <h2>Snapshots</h2>
+          <Snapshots cluster={cluster} volume={volume} />
+          <StaleDataTable cluster={cluster} volume={volume} />
+        </>
+      )}
+    </>
+  );
+}
+
+function VolumeFacts({ cluster, volume }: VolumeProps): VNode {
+  const { nodes, services = [], replaced, replicas, backup } = volume;
+  const users = sortedByName(cluster.services.values()).filter(({ name }) => services.includes(name));
+  const time = (at: string | undefined): VNode | false => at !== undefined && <RelativeTime at={at} />;
+  return (
+    <Facts
+      facts={{
+        "Previous data of": replaced && <Link page="volumes" name={replaced.volume} />,
+        Replaced: time(replaced?.at),
+        "Volumes of the replicas": replicas && <Links page="volumes" names={replicas} />,
+        "Data on": nodes.length > 0 && <Links page="nodes" names={nodes} />,
+        "Used by": users.length > 0 && (
+          <span class="row">
+            {users.map((service) => {
+              const job = cluster.jobs.get(service.id);
+              return (
+                <span>
+                  <Link page="services" name={service.name} />{" "}
+                  <Badge status={job ? runStatus(job.lastRun) : serviceStatus(cluster, service)} />
+                </span>
+              );
+            })}
+          </span>
+        ),
+        "Second copy": renderSecondCopy(volume),
+        Repository: backup?.repository,
+        "Last backup": time(backup?.lastAt),
+        "Next backup": time(backup?.nextAt),
+        "Last successful test": time(backup?.verifiedAt),
+      }}
+    />
+  );
+}
+
+export function renderSecondCopy({ copy }: VolumeView): VNode | undefined {
+  return (
+    copy && (
+      <>
+        on {copy.node}, {copy.at === undefined ? "not complete" : <RelativeTime at={copy.at} />}
+      </>
+    )
+  );
+}
+
+/** Results come from the coordinator's events, so they also appear after a reload, or if somebody else asked. */
+function LastOperation({ volume }: { readonly volume: VolumeView }): VNode {
+  const { items: events, failure } = useStream(
+    "GET /v1/events",
+    { type: "volume.", last: SEARCHED_EVENT_COUNT },
+    (previous: readonly EventView[], batch) =>
+      [...previous, ...batch.map(({ data }) => data as EventView)]
+        .filter(({ subject }) => subject.id === volume.id)
+        .slice(-SEARCHED_EVENT_COUNT),
+  );
+  const lastSeenStart = useRef("");
+  lastSeenStart.current = volume.backup?.run?.since ?? lastSeenStart.current;
+  const since = [lastSeenStart.current, useStore(requestTimeStore).get(volume.id) ?? ""].sort().at(-1);
+  const progress = progressOf(volume);
+  const activity = progress ?? resultOf(volume, events, since);
+  return (
+    <>
+      <FailureNotice failure={failure} />
+      <section aria-label="Last operation" aria-live="polite">
+        {activity && (
+          <div class={`notice ${activity.tone}`}>
+            <p class="row">
+              <span class="title">{activity.title}</span>
+              <span class="dim" aria-live="off">
+                {progress?.at && "started "}
+                <RelativeTime at={activity.at} />
+              </span>
+            </p>
+            {progress && <progress aria-label={progress.title} />}
+            {activity.details.map((detail) => (
+              <p>{detail}</p>
+            ))}
+          </div>
+        )}
+      </section>
+    </>
+  );
+}
+
+function Snapshots({ cluster, volume }: VolumeProps): VNode {
+  const [attempt, setAttempt] = useState(0);
+  const { id: ref, backup } = volume;
+  // a node has to read the repository, so reload only after a backup has ended
+  const refreshKey = JSON.stringify([attempt, backup?.lastAt, backup?.failures?.find(({ kind }) => kind === "backup")]);
+  const { value, failure, isReloading } = useQuery("GET /v1/volumes/{ref}/snapshots", { ref }, refreshKey);
+  if (failure !== undefined && !isReloading)
+    return (
+      <FailureNotice failure={failure}>
+        <div>
+          <button onClick={() => setAttempt(attempt + 1)}>Try again</button>
+        </div>
+      </FailureNotice>
+    );
+  if (value === undefined || isReloading)
+    return <LoadingOrFailure failure={undefined} description="the snapshots from the repository" />;
+  return (
+    <Table
+      itemsName="snapshots"
+      hint="Each backup makes one."
+      rows={value.toReversed()}
+      keyOf={({ id }) => id}
+      textOf={({ id, at }) => `${id} ${at}`}
+      columns={{
+        "Made at": ({ at }) => <DateTime at={at} />,
+        State: ({ isIncomplete }) => <Badge status={isIncomplete ? ["bad", "incomplete"] : ["good", "complete"]} />,
+        Age: ({ at }) => <RelativeTime at={at} />,
+        ID: ({ id }) => <code>{id}</code>,
+        Size: ({ bytes }) => (bytes === undefined ? "unknown" : formatBytes(bytes)),
+        Actions: (snapshot) =>
+          mayStartOperation(volume) && <ChangeButton change={restore(cluster, volume, snapshot)} />,
+      }}
+    />
+  );
+}
+
+function StaleDataTable({ cluster, volume }: VolumeProps): VNode | null {
+  const replacedData = [...cluster.volumes.values()].flatMap(({ id, name, nodes: [node], replaced }): StaleData | [] =>
+    replaced?.volume === volume.name ? { ref: id, description: name, node, lastUsedAt: replaced.at } : [],
+  );
+  const oldCopies = (volume.oldOn ?? []).map((node): StaleData => {
+    const lastUsedAt = volume.lastUsed?.find((entry) => entry.node === node)?.at;
+    return { ref: volume.id, description: "the old copy", node, lastUsedAt };
+  });
+  const rows = [...replacedData, ...oldCopies].sort((a, b) => (b.lastUsedAt ?? "").localeCompare(a.lastUsedAt ?? ""));
+  if (rows.length === 0) return null;
+  return (
+    <>
+      <h2>Stale data</h2>
+      <p class="tools dim">Earlier data of this volume. It takes disk space until you run davit volume prune.</p>
+      <Table
+        itemsName="stale data"
+        rows={rows}
+        keyOf={({ description, node }) => `${description} ${node}`}
+        columns={{
+          Data: ({ description }) => description,
+          Node: ({ node }) => <Link page="nodes" name={node} />,
+          "In use until": ({ lastUsedAt }) => lastUsedAt && <DateTime at={lastUsedAt} />,
+          Actions: (data) => mayStartOperation(volume) && <ChangeButton change={switchToStaleData(volume, data)} />,
+        }}
+      />
+    </>
+  );
+}

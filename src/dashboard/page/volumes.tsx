@@ -1,0 +1,84 @@
+// Renders the two lists of volumes: where their data is, and the state of their backups.
+
+import type { VNode } from "preact";
+import { formatBytes } from "../../cli/render/units.ts";
+import type { VolumeView } from "../../contract/volumes.ts";
+import { backupStatus } from "../model/backups.ts";
+import { type Cluster, sortedByName } from "../model/cluster.ts";
+import { Badge, Heading, href, Link, Links, type PageProps, RelativeTime } from "./components.tsx";
+import { ChangeButton } from "./dialog.tsx";
+import { Notices } from "./notices.tsx";
+import { Table } from "./table.tsx";
+import { backUp, mayStartOperation } from "./volume-changes.tsx";
+import { renderSecondCopy, VolumePage } from "./volume.tsx";
+
+const EMPTY_HINT = "A named volume in a Compose file keeps the data of a service.";
+
+/** Omits a volume that has the field `replicas`, because it is only a template for per-replica volumes. */
+function dataVolumes({ volumes }: Cluster): readonly VolumeView[] {
+  return sortedByName(volumes.values()).filter(({ replicas }) => replicas === undefined);
+}
+
+export function Volumes(props: PageProps): VNode {
+  if (props.name !== "") return <VolumePage {...props} />;
+  return (
+    <>
+      <Heading title="Volumes" />
+      <Notices cluster={props.cluster} page="volumes" />
+      <Table
+        itemsName="volumes"
+        hint={EMPTY_HINT}
+        rows={dataVolumes(props.cluster)}
+        keyOf={({ name }) => name}
+        columns={{
+          Volume: ({ name }) => <Link page="volumes" name={name} />,
+          "Data on": ({ nodes, transfer }) => (
+            <span class="row">
+              {nodes.length === 0 ? "no node yet" : <Links page="nodes" names={nodes} />}
+              {transfer?.from !== undefined && <Badge status={["busy", `moving to ${transfer.to}`]} />}
+            </span>
+          ),
+          "Used by": ({ services = [] }) =>
+            services.length === 0 ? "nothing" : <Links page="services" names={services} />,
+          "Second copy": (volume) => renderSecondCopy(volume) ?? "none",
+          State: (volume) => <Badge status={volume.replaced ? ["quiet", "stale data"] : backupStatus(volume)} />,
+        }}
+      />
+    </>
+  );
+}
+
+export function Backups({ cluster }: PageProps): VNode {
+  return (
+    <>
+      <Heading title="Backups" />
+      <Notices cluster={cluster} page="volumes" />
+      <Table
+        itemsName="volumes to back up"
+        hint={EMPTY_HINT}
+        rows={dataVolumes(cluster).filter(({ replaced }) => replaced === undefined)}
+        keyOf={({ name }) => name}
+        columns={{
+          Volume: ({ name }) => <Link page="volumes" name={name} />,
+          State: (volume) => <Badge status={backupStatus(volume)} />,
+          "Last backup": ({ backup }) => <RelativeTime at={backup?.lastAt} />,
+          Size: ({ backup }) => backup?.bytes !== undefined && formatBytes(backup.bytes),
+          "Next backup": ({ backup }) =>
+            backup?.nextAt === undefined ? "no schedule" : <RelativeTime at={backup.nextAt} />,
+          Repository: ({ backup }) => backup?.repository,
+          Actions: (volume) => {
+            const change = mayStartOperation(volume) && backUp(volume);
+            return (
+              <span class="row tight">
+                <a class="button" href={href("volumes", volume.name)} aria-label={`Snapshots of ${volume.name}`}>
+                  Snapshots
+                </a>
+                {change && <ChangeButton change={change} />}
+              </span>
+            );
+          },
+        }}
+      />
+    </>
+  );
+}

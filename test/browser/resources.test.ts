@@ -1,0 +1,226 @@
+// Tests the dashboard's pages for stacks, functions, routes, secrets, images and backups in a real browser.
+
+import { expect, test } from "vitest";
+import { recordRunFailure } from "../../src/core/commands/volumes/volume-backups.ts";
+import { DavitError } from "../../src/core/model/errors.ts";
+import { asId } from "../../src/core/model/ids.ts";
+import { encodeExecFrame, EXEC_FRAME } from "../../src/core/protocol/exec-frames.ts";
+import { expectText, navigate, submitDialog, terminalOf } from "./chromium.ts";
+import {
+  addResources,
+  finishBackup,
+  finishDownload,
+  finishTransfer,
+  requestedRun,
+  useCurrentAgents,
+} from "./resources.ts";
+import { createShopOpener } from "./shop.ts";
+
+const openShop = createShopOpener();
+
+test("the dashboard groups services by stack, shows a function under its own name, and links to routes", async () => {
+  const shop = await openShop();
+  const { page, main } = shop;
+  await addResources(shop);
+  const functions = page.getByRole("region", { name: "Functions" });
+  await expectText(functions, /hellohealthyfunction on n\d/);
+  const addressOf = (name: string): Promise<string | null> => page.getByRole("link", { name }).getAttribute("href");
+  expect(await addressOf("hello.example.com")).toBe("http://hello.example.com/api");
+  expect(await addressOf("shop.example.com")).toBe("http://shop.example.com/");
+  await functions.getByRole("link").first().click();
+  await expectText(page.getByRole("heading", { level: 1 }), /^hello$/);
+  await expectText(page.getByRole("cell"), /^hello\.1$/);
+  await navigate(page, "stacks");
+  await expectText(page.getByRole("row"), /^shop1 of 9: down8/);
+  expect(await main.innerText()).not.toContain("hello");
+});
+
+test("a stack's page lists its deployments, and rolls back the newest one after showing the plan", async () => {
+  const { page, main, client } = await openShop("deployer");
+  await page.getByRole("link", { name: "Stack shop" }).click();
+  await expectText(main, /shop_data.*shop_worker.*Jobs.*shop_report/);
+  await page.getByRole("link", { name: "Deployments" }).click();
+  const deployments = page.getByRole("article");
+  await expectText(deployments.first(), /by owner.*shop_api2rolling outimage api:3.1 → api:3.2$/);
+  await expectText(deployments.last(), /shop_cache1currentcreated with image redis:7/);
+  await page.getByRole("button", { name: "Roll back" }).click();
+  await expectText(page.getByRole("dialog"), "shop_api: version 2 → 1");
+  expect((await client("GET /v1/services/{ref}", { ref: "shop_api" })).version).toBe(2);
+  await page.getByRole("dialog").getByRole("button", { name: "Roll back" }).click();
+  await expectText(deployments.first(), "shop_api2replaced");
+  expect(await page.getByRole("button", { name: "Roll back" }).count()).toBe(0);
+});
+
+test("secrets can be created, changed and removed in the dashboard, which never shows a value", async () => {
+  const shop = await openShop("deployer");
+  const { page, main, client, backend } = shop;
+  const dialog = page.getByRole("dialog");
+  const rowOf = (name: string): typeof main => page.getByRole("row", { name });
+  const storedValueId = (name: string): string | undefined =>
+    [...backend.model.state.secret.values()].find((secret) => secret.name === name)?.value;
+  await navigate(page, "secrets");
+  await expectText(main, "There are no secrets");
+  await submitDialog(main, "Create secret", { Name: "volume_backup_password", Value: "hunter2\nzwölf" });
+  expect(storedValueId("volume_backup_password")).toBe(
+    backend.sealSecret("volume_backup_password", Buffer.from("hunter2\nzwölf")).id,
+  );
+  await addResources(shop);
+  await expectText(rowOf("volume_backup_password"), "backups of shop_data");
+  await expectText(rowOf("smtp_password").getByRole("link"), /^hello$/);
+  expect(await main.getByRole("button", { name: "Remove" }).count()).toBe(0);
+  await submitDialog(rowOf("smtp_password"), "Change value", { Value: "hunter2, changed" });
+  expect((await client("GET /v1/services/{ref}", { ref: "fn-hello_hello" })).version).toBe(2);
+
+  await page.getByRole("button", { name: "Create secret" }).click();
+  const expectRefusal = async (name: string, text: string): Promise<void> => {
+    await dialog.getByLabel("Name").fill(name);
+    await page.keyboard.press("Enter");
+    await expectText(dialog.getByRole("alert"), text);
+  };
+  const chooseFile = (buffer: Buffer): Promise<void> =>
+    dialog.getByLabel("from a file").setInputFiles({ name: "key", mimeType: "application/octet-stream", buffer });
+  await expectRefusal("key", "the value is empty");
+  await chooseFile(Buffer.alloc(600_000));
+  await expectRefusal("key", "smaller than 500 KB");
+  await chooseFile(Buffer.from([0, 255, 10]));
+  await expectRefusal("smtp_password", 'press "Change value"');
+  await expectRefusal("..", "needs letters or digits");
+  await expectRefusal("<b>a/b</b>", "<b>a/b</b>");
+  await dialog.getByLabel("Value").fill("hunter2");
+  await expectRefusal("key", "both a value and a file");
+  await dialog.getByLabel("Value").fill("");
+  await page.keyboard.press("Enter");
+  await expectText(rowOf("key"), "nothing");
+  expect(storedValueId("key")).toBe(backend.sealSecret("key", Buffer.from([0, 255, 10])).id);
+  await submitDialog(rowOf("key"), "Remove");
+  await rowOf("key").waitFor({ state: "detached" });
+  expect(await page.content()).not.toContain("hunter2");
+});
+
+test("the dashboard lists images, checks the registry for newer ones on request, and removes a stored one", async () => {
+  const shop = await openShop();
+  const { page, main, client, backend } = shop;
+  await navigate(page, "images");
+  await expectText(main, /postgres:17.*shop_db.*There are no stored images/);
+  backend.registry?.set("redis:8", `sha256:${"1".repeat(64)}`);
+  await client("POST /v1/services/{ref}/update", { ref: "shop_cache", body: { image: "redis:8" } });
+  await addResources(shop);
+  backend.registry?.set("redis:8", `sha256:${"2".repeat(64)}`);
+  await page.getByRole("button", { name: "Check for newer images" }).click();
+  await expectText(page.getByRole("row"), /^redis:8.*111111111111.*newer image available/);
+  await expectText(page.getByRole("row"), /^postgres:17.*cannot be checked/);
+  await submitDialog(page.getByRole("row", { name: "tools:1" }), "Remove");
+  await expectText(main, "There are no stored images");
+});
+
+test("the dashboard starts a backup, shows its progress and result, and reports a repository that cannot be read", async () => {
+  const shop = await openShop("deployer");
+  const { page, main, backend } = shop;
+  const operation = page.getByLabel("Last operation");
+  await navigate(page, "backups");
+  await submitDialog(main, "Back up now", { Repository: "n2:/srv/backups" });
+  await expectText(main, "backing up");
+  await page.getByLabel("Snapshots of shop_data").click();
+  await expectText(main, /The backup is running.*There are no snapshots/);
+  expect(await main.getByRole("button").count()).toBe(0);
+  await finishBackup(shop, "1a2b3c4d");
+  await expectText(main, /The backup is complete.*1 MiB of 5 MiB were new.*1a2b3c4d5.0 MiB/);
+
+  await submitDialog(main, "Back up now");
+  await backend.mutate(recordRunFailure(await requestedRun(shop), "n2 does not answer", false));
+  await expectText(operation, /is running.*n2 does not answer/);
+  const { snapshotsOf } = backend;
+  backend.snapshotsOf = () => {
+    throw new DavitError("unavailable", "the repository is not mounted");
+  };
+  await backend.mutate(recordRunFailure(await requestedRun(shop), "<b>no room</b>", true));
+  await expectText(operation, /The backup failed.*<b>no room<\/b>/);
+  await expectText(page.getByRole("alert"), "the repository is not mounted");
+  backend.snapshotsOf = snapshotsOf;
+  await page.getByRole("button", { name: "Try again" }).click();
+  await expectText(page.getByRole("row"), "1a2b3c4d");
+});
+
+test("a restore says what it replaces, restores the chosen snapshot, and succeeds only when the data is in place", async () => {
+  const shop = await openShop("deployer");
+  const { page, main, client, backend } = shop;
+  const operation = page.getByLabel("Last operation");
+  await addResources(shop);
+  await client("POST /v1/volumes/{ref}/backup", { ref: "shop_data", body: {} });
+  await finishBackup(shop, "99999999");
+  await navigate(page, "volumes/shop_data");
+  const olderSnapshot = page.getByRole("row", { name: "1a2b3c4d" });
+  await olderSnapshot.getByRole("button", { name: "Restore" }).click();
+  await expectText(page.getByRole("dialog"), /replaces all data of shop_data.*1a2b3c4d.*stops shop_db.*stale data/);
+  // the focus is on Cancel, so a second press of Enter replaces nothing
+  await page.keyboard.press("Enter");
+  await page.getByRole("dialog").waitFor({ state: "detached" });
+  expect((await client("GET /v1/volumes/{ref}", { ref: "shop_data" })).backup?.run).toBeUndefined();
+
+  await submitDialog(olderSnapshot, "Restore");
+  await backend.mutate(recordRunFailure(await requestedRun(shop), "no room on n1", true));
+  await expectText(operation, /The restore failed.*no room on n1/);
+  await submitDialog(olderSnapshot, "Restore");
+  await expectText(operation, "The restore is running");
+  await finishDownload(shop);
+  await expectText(operation, "Putting the new data in place");
+  await finishTransfer(shop);
+  await expectText(operation, /The restore is complete.*backup 1a2b3c4d.*stays as volume shop_data.replaced-5e6f/);
+  await page.reload();
+  await expectText(main, /The restore is complete.*Stale data.*shop_data.replaced-5e6f/);
+  await submitDialog(main, "Switch back");
+  await expectText(operation, "Putting the new data in place");
+});
+
+test("if a volume's node is lost, the dashboard asks for the node to which the backup is restored", async () => {
+  const shop = await openShop();
+  const { page, client, backend } = shop;
+  await addResources(shop);
+  const [lostNode = ""] = (await client("GET /v1/volumes/{ref}", { ref: "shop_data" })).nodes;
+  backend.model.lose(asId(lostNode));
+  backend.run(3_000);
+  useCurrentAgents(shop);
+  await expectText(shop.main, `${lostNode} is lost`);
+  await navigate(page, "volumes/shop_data");
+  await page.getByRole("button", { name: "Restore" }).click();
+  await expectText(page.getByRole("dialog"), `It stays on ${lostNode} as stale data`);
+  const [node] = await page.getByLabel("Restore it to").selectOption({ index: 1 });
+  await page.getByRole("button", { name: "Replace the data" }).click();
+  const { id } = await requestedRun(shop);
+  expect(node).not.toBe(lostNode);
+  expect(backend.model.state.volumeBackup.get(id)?.run).toMatchObject({ nodeId: node, snapshot: "1a2b3c4d" });
+});
+
+test("a viewer sees deployments, secrets, images and snapshots, and no button that changes them", async () => {
+  const shop = await openShop("viewer");
+  const { page, main } = shop;
+  await addResources(shop);
+  const texts = {
+    "stacks/shop/deployments": "api:3.2",
+    secrets: "smtp_password",
+    images: "tools:1",
+    backups: "n2:/srv/backups",
+    "volumes/shop_data": "1a2b3c4d",
+  };
+  for (const [path, text] of Object.entries(texts)) {
+    await navigate(page, path);
+    await expectText(main, text);
+    expect(await main.getByRole("button").allInnerTexts()).toEqual(path === "images" ? ["Check for newer images"] : []);
+  }
+});
+
+test("underscores are visible in the dashboard's shell", async () => {
+  const { page, backend } = await openShop();
+  const { execOf } = backend;
+  backend.execOf = (request) => {
+    const shell = execOf(request);
+    shell.push(encodeExecFrame(EXEC_FRAME.stdout, Buffer.from("\r\n\r\n________\r\n\r\n\r\n\r\nend")));
+    return shell;
+  };
+  await navigate(page, "services/shop_web");
+  await page.getByLabel("Shell in shop_web.1").click();
+  await expectText(terminalOf(page), "end");
+  const pictureOfRow = (index: number): Promise<Buffer> => terminalOf(page).locator("> div").nth(index).screenshot();
+  const [underscores, empty] = [await pictureOfRow(2), await pictureOfRow(4)];
+  expect(underscores.equals(empty)).toBe(false);
+});
