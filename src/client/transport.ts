@@ -164,7 +164,10 @@ function sendRequest({
     call.signal?.addEventListener("abort", () => request.destroy(), { once: true });
     request.on("response", (message) => {
       // later connection errors are reported to the reader of the body
-      message.on("close", () => dialled?.destroy());
+      message.on("close", () => {
+        if (call.archive !== undefined) request.destroy();
+        dialled?.destroy();
+      });
       succeed({ kind: "response", message });
     });
     request.on("upgrade", (_message, socket, head) => succeed({ kind: "upgraded", socket, head }));
@@ -276,7 +279,9 @@ function headersOf(
     headers["content-length"] = String(payload.length);
   }
   if (call.archive !== undefined) headers["content-type"] = "application/x-tar";
-  if (headers["upgrade"] === undefined) headers["connection"] = "close";
+  // With "close", the server would end the connection right after it has refused an upload. The client's next write would
+  // then fail before it has read the reason.
+  if (headers["upgrade"] === undefined) headers["connection"] = call.archive === undefined ? "close" : "keep-alive";
   return headers;
 }
 
