@@ -114,6 +114,7 @@ const anyInput: fc.Arbitrary<PlanInput> = fc
     verdicts: new Map(),
     busySubjects: new Set<string>(),
     stoppingContainerIds: new Set<string>(),
+    uptimeMs: 0,
     leaseLeftMs: () => 0,
     portOwner: () => undefined,
     bootId: "boot-1",

@@ -109,3 +109,33 @@ describe("the task lease", () => {
     expect(world.engine.running).toHaveLength(1);
   });
 });
+
+describe("a task with local data after a reboot", () => {
+  const lineage = { generation: "g1", supersedes: [] };
+  const volume = { name: "data", driver: "local", driverOpts: {}, labels: {}, external: false, lineage };
+
+  async function rebooted(): Promise<AgentWorld> {
+    const world = await new AgentWorld().start();
+    await world.assign(taskAssignmentOf(1, { volumes: [{ ...volume, mustExist: false }] }));
+    await world.clock.advance(2_000);
+    await world.assign(taskAssignmentOf(1, { volumes: [{ ...volume, mustExist: true }] }));
+    await world.reboot();
+    await world.clock.advance(30_000);
+    expect(world.engine.running).toEqual([]);
+    expect(world.status(1)?.reason).toContain("to confirm that data still has its current data");
+    return world;
+  }
+
+  test("the task starts as soon as a coordinator confirms the node's assignments", async () => {
+    const world = await rebooted();
+    confirm(world);
+    await world.clock.advance(1_000);
+    expect(world.engine.running).toHaveLength(1);
+  });
+
+  test("without a coordinator, the task starts after a minute", async () => {
+    const world = await rebooted();
+    await world.clock.advance(31_000);
+    expect(world.engine.running).toHaveLength(1);
+  });
+});

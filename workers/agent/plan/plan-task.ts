@@ -9,6 +9,7 @@ import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { containerRequest } from "./container-request.ts";
 import { initialRun } from "./initial-run.ts";
 import { probeOf, evaluateHealth } from "./health.ts";
+import { CONFIRMATION_CHECK_MS, confirmationWaitReason } from "./plan-confirmation.ts";
 import { planDrain } from "./plan-drain.ts";
 import { mayStartNow } from "./start-order.ts";
 import { leaseWaitReason, afterLeaseRenewal, leaseExpiresAtMs, stopsOnLeaseExpiry } from "./plan-lease.ts";
@@ -299,6 +300,11 @@ function planCreatedContainer(
   const reason = leaseWaitReason(input, assignment);
   if (reason !== undefined)
     return { run: advance(run, "ready", input.nowMs, { reason }), operations: [], settled: true };
+  const confirmationReason = confirmationWaitReason(input, assignment);
+  if (confirmationReason !== undefined) {
+    const waiting = advance(run, "ready", input.nowMs, { reason: confirmationReason });
+    return { run: waiting, operations: [], settled: true, wakeAtMs: input.nowMs + CONFIRMATION_CHECK_MS };
+  }
   // The container may have been created before a reboot. Record the current boot, so that a later exit is not
   // attributed to that reboot.
   const withCurrentBootId = run.bootId === input.bootId ? run : { ...run, bootId: input.bootId };

@@ -170,6 +170,8 @@ export type PlanInput = {
   readonly busySubjects: ReadonlySet<string>;
   readonly portOwner: PortOwner;
   readonly bootId: string;
+  /** The time since this agent process started. */
+  readonly uptimeMs: number;
   readonly nowMs: number;
 };
 

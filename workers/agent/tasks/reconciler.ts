@@ -83,12 +83,14 @@ export class Reconciler {
   readonly #runningByPool: Record<Pool, number> = { inspect: 0, change: 0, pull: 0, start: 0, hook: 0, stop: 0 };
   /** The last connection count of each draining task. */
   readonly #connections = new Map<TaskId, { readonly open: number; readonly atMs: number }>();
+  readonly #startedBootMs: number;
   #isRunning = false;
   #isScheduled = false;
   #timer: Timer | undefined;
 
   constructor(context: ReconcilerContext) {
     this.#context = context;
+    this.#startedBootMs = context.clock.bootMs();
     this.#recorder = new StatusRecorder({
       ...context,
       serviceOf: (taskId) => context.assignments.tasks.get(taskId)?.serviceName,
@@ -171,6 +173,7 @@ export class Reconciler {
       ),
       leaseLeftMs: this.#context.leaseLeftMs,
       portOwner: (port, hostIp) => (owners ??= portOwners())(port, hostIp),
+      uptimeMs: clock.bootMs() - this.#startedBootMs,
       nowMs: clock.nowMs(),
     };
   }

@@ -1,0 +1,26 @@
+// Delays the start of tasks with local data after the agent has started, until a coordinator confirms the stored
+// assignments. While the node was off, a user may have promoted a second copy or restored a backup on another node. A
+// task would then run on superseded data. Has no side effects.
+
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import type { PlanInput } from "./types.ts";
+
+/** The longest delay. After it, the tasks start anyway, because a node must recover without a coordinator. */
+const MAX_CONFIRMATION_WAIT_MS = 60_000;
+/** A confirmation from this long before the agent's start still counts, so that a restart of the agent delays nothing. */
+const EARLIER_CONFIRMATION_MS = 10_000;
+
+/** How often a waiting task checks for the confirmation. */
+export const CONFIRMATION_CHECK_MS = 250;
+
+/** Returns why the task must wait for a coordinator, or undefined if it may start. */
+export function confirmationWaitReason(
+  { uptimeMs, leaseLeftMs }: Pick<PlanInput, "uptimeMs" | "leaseLeftMs">,
+  { volumes }: TaskAssignment,
+): string | undefined {
+  const volume = volumes.find(({ lineage, mustExist }) => mustExist && lineage !== undefined);
+  if (volume === undefined || uptimeMs >= MAX_CONFIRMATION_WAIT_MS) return undefined;
+  // Each confirmation renews the task leases. So a lease of this length has time left only if one came since then.
+  if (leaseLeftMs(uptimeMs + EARLIER_CONFIRMATION_MS) > 0) return undefined;
+  return `waits up to ${MAX_CONFIRMATION_WAIT_MS / 1_000} s for a coordinator to confirm that ${volume.name} still has its current data on this node`;
+}
