@@ -80,7 +80,7 @@ describe("scheduling", () => {
     backend.run(30_000);
     cli.elapse(300);
     expect(await done).toBe(0);
-    expect(cli.stdout).toBe("n1 is empty\n");
+    expect(cli.stdout).toBe("n1 has no tasks left\n");
     expect(cli.stderr).toContain("no other node can run shop_web.1: 1 node is draining\n");
     expect(cli.stderr).toContain("the data of shop_data is still on n1");
     await client("PATCH /v1/nodes/{ref}", { ref: "n1", body: { availability: "active" } });

@@ -45,18 +45,13 @@ export async function printSecondCopies(context: CliContext, { name }: NodeView)
 }
 
 /**
- * Prints the volumes whose current data is only on a drained node, so that the user does not discard a host that still
- * has data.
+ * Returns the volumes that a service mounts and whose current data is only on this node. Unlike `findBoundVolumes`, it
+ * includes those of services that have no task there, as after an earlier drain.
  */
-export async function printRemainingData(context: CliContext, { name }: NodeView): Promise<void> {
+export async function findRemainingData(context: CliContext, { name }: NodeView): Promise<readonly VolumeView[]> {
   const client = await context.client();
-  const names = (await client("GET /v1/volumes"))
-    .filter(({ nodes, services = [] }) => services.length > 0 && nodes.length === 1 && nodes[0] === name)
-    .map((volume) => volume.name);
-  if (names.length === 0) return;
-  printInfo(
-    context,
-    `the data of ${names.join(", ")} is still on ${name}. Before you retire the host, move the data: davit volume move ${names[0]} NODE`,
+  return (await client("GET /v1/volumes")).filter(
+    ({ nodes, services = [] }) => services.length > 0 && nodes.length === 1 && nodes[0] === name,
   );
 }
 

@@ -10,7 +10,7 @@ import { waitForChange } from "../poll.ts";
 import { nodeNames, oneRef } from "../refs.ts";
 import { waitForTransfer } from "../volume/data.ts";
 import { DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../wait.ts";
-import { findBoundVolumes, formatBoundVolumes, printRemainingData, printSecondCopies } from "./bound-volumes.ts";
+import { findBoundVolumes, findRemainingData, formatBoundVolumes, printSecondCopies } from "./bound-volumes.ts";
 
 const MAX_LISTED_TASKS = 8;
 
@@ -26,7 +26,7 @@ export const nodeDrain = buildCommand<Flags, [string], CliContext>({
   docs: {
     brief: "move a node's tasks to other nodes, and wait until it is empty",
     fullDescription:
-      "Each replacement starts before the old task stops. update_config.parallelism limits how many tasks of a service move at once. Tasks that no other node can run are stopped at once. With --deadline they keep running until the deadline, when all remaining tasks are stopped. Services with local data on the node stop until you run davit node activate; davit lists them first. With --move-volumes their data is first moved to other nodes, one volume at a time.",
+      "Each replacement starts before the old task stops. update_config.parallelism limits how many tasks of a service move at once. Tasks that no other node can run are stopped at once. With --deadline they keep running until the deadline, when all remaining tasks are stopped. Services with local data on the node stop until you run davit node activate; davit lists them first. With --move-volumes their data is first moved to other nodes, one volume at a time; if some data stays, the command fails.",
   },
   parameters: {
     positional: oneRef("NODE", "name, ID or start of the ID", nodeNames),
@@ -56,14 +56,24 @@ export const nodeDrain = buildCommand<Flags, [string], CliContext>({
 });
 
 async function drain(this: CliContext, flags: Flags, ref: string): Promise<void> {
-  const { deadline, yes } = flags;
+  const { deadline } = flags;
   if (flags.moveVolumes && !(await moveVolumes(this, ref, flags))) return;
-  if (!(await confirmDrain(this, ref, yes))) return printInfo(this, "nothing was changed");
+  if (!(await confirmDrain(this, ref, flags))) return printInfo(this, "nothing was changed");
   const client = await this.client();
   const deadlineField = deadline === undefined ? {} : { drainDeadlineMs: deadline };
   const node = await client("PATCH /v1/nodes/{ref}", { ref, body: { availability: "drain", ...deadlineField } });
-  if (flags.detach) return printResult(this, `${node.name} is draining`);
-  await waitUntilDrained(this, node, flags.timeout ?? DEFAULT_TIMEOUT_MS);
+  if (flags.detach) printResult(this, `${node.name} is draining`);
+  else if (!(await waitUntilDrained(this, node, flags.timeout ?? DEFAULT_TIMEOUT_MS))) return;
+  if (flags.moveVolumes) await requireNoRemainingData(this, node);
+}
+
+/** Throws `conflict` if services still have their only current data on the node. */
+async function requireNoRemainingData(context: CliContext, node: NodeView): Promise<void> {
+  const names = (await findRemainingData(context, node)).map(({ name }) => name);
+  if (names.length === 0) return;
+  throw new DavitError("conflict", `the data of ${names.join(", ")} did not move, and is still only on ${node.name}`, {
+    hint: `do not retire the host yet. Remove the cause that is printed above, then run davit volume move ${names[0]} NODE`,
+  });
 }
 
 /**
@@ -76,15 +86,15 @@ async function moveVolumes(context: CliContext, ref: string, { timeout, yes }: F
   const node = await client("GET /v1/nodes/{ref}", { ref });
   const attempted = new Set<string>();
   for (;;) {
-    const next = (await findBoundVolumes(context, node)).find(({ volume }) => !attempted.has(volume.name));
+    const next = (await findRemainingData(context, node)).find(({ name }) => !attempted.has(name));
     if (next === undefined) break;
-    const { id, name } = next.volume;
+    const { id, name } = next;
     try {
       const volume = await client("POST /v1/volumes/{ref}/move", { ref: id, body: {} });
       if (!(await waitForTransfer(context, volume, { detach: false, timeout }))) return false;
     } catch (error) {
       if (!(error instanceof DavitError) || (error.code !== "conflict" && error.code !== "not_supported")) throw error;
-      printInfo(context, error.message);
+      printInfo(context, error.hint === undefined ? error.message : `${error.message}\n  ${error.hint}`);
     }
     attempted.add(name);
   }
@@ -99,7 +109,11 @@ async function moveVolumes(context: CliContext, ref: string, { timeout, yes }: F
  * Lists the services that will stop because their data stays on the node, and asks for confirmation if there is a
  * terminal.
  */
-async function confirmDrain(context: CliContext, ref: string, yes: boolean): Promise<boolean> {
+async function confirmDrain(
+  context: CliContext,
+  ref: string,
+  { yes, moveVolumes: hasTriedMoves }: Flags,
+): Promise<boolean> {
   const client = await context.client();
   const node = await client("GET /v1/nodes/{ref}", { ref });
   const { name } = node;
@@ -107,15 +121,16 @@ async function confirmDrain(context: CliContext, ref: string, yes: boolean): Pro
   const affectedVolumes = await findBoundVolumes(context, node);
   if (affectedVolumes.length === 0) return true;
   const [first] = affectedVolumes;
+  const advice = `\n  to move the data first: davit node drain ${name} --move-volumes; one volume: davit volume move ${first?.volume.name}`;
   printInfo(
     context,
-    `these services stop until ${name} is active again, because their data is there: ${formatBoundVolumes(affectedVolumes)}\n  to move the data first: davit node drain ${name} --move-volumes; one volume: davit volume move ${first?.volume.name}`,
+    `these services stop until ${name} is active again, because their data is there: ${formatBoundVolumes(affectedVolumes)}${hasTriedMoves ? "" : advice}`,
   );
   return yes || !context.canPrompt || (await askYesNo(context, `Drain ${name}?`));
 }
 
-/** Waits until all tasks have left the node, and prints the result. Throws `timeout`. */
-async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: number): Promise<void> {
+/** Waits until all tasks have left the node, and prints the result. Returns false if the user stops waiting. Throws `timeout`. */
+async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: number): Promise<boolean> {
   const client = await context.client();
   const seenTaskNames = new Set<string>();
   const lastState = await waitForChange(context, {
@@ -134,7 +149,7 @@ async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: 
     operation: "the drain",
     progressCommand: `davit ps --node ${node.name}`,
   });
-  if (lastState === undefined) return;
+  if (lastState === undefined) return false;
   const { remaining: remainingTasks, isDrained } = lastState;
   if (!isDrained)
     throw new DavitError("timeout", `drain ${renderRemainingTasks(node.name, remainingTasks)}`, {
@@ -147,11 +162,15 @@ async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: 
     context,
     (await client("GET /v1/tasks")).filter(({ name }) => seenTaskNames.has(name)),
   );
-  printResult(
-    context,
-    remainingTasks.length === 0 ? `${node.name} is empty` : renderUnstoppedTasks(node.name, remainingTasks),
-  );
-  await printRemainingData(context, node);
+  const remainingData = (await findRemainingData(context, node)).map(({ name }) => name);
+  const result = remainingData.length === 0 ? `${node.name} is empty` : `${node.name} has no tasks left`;
+  printResult(context, remainingTasks.length === 0 ? result : renderUnstoppedTasks(node.name, remainingTasks));
+  if (remainingData.length > 0)
+    printInfo(
+      context,
+      `the data of ${remainingData.join(", ")} is still on ${node.name}. Before you retire the host, move the data: davit volume move ${remainingData[0]} NODE`,
+    );
+  return true;
 }
 
 /** Throws `conflict` if another command has cancelled the drain. */
