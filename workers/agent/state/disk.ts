@@ -2,7 +2,7 @@
 // files are lost at reboot, as leases and logins must be. Names may include a directory, such as "configs/ab".
 
 import { renameSync, writeFileSync } from "node:fs";
-import { mkdir, open, readdir, readFile, rename, rm } from "node:fs/promises";
+import { mkdir, open, opendir, readdir, readFile, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { FolderEntry } from "../../../src/core/model/folder-contents.ts";
 import { DiskReserve } from "./disk-reserve.ts";
@@ -44,9 +44,9 @@ export function diskReserveOf(stateDir: string): DiskReserve {
 export function createAgentDisk(stateDir: string, runtimeDir: string): AgentDisk {
   const reserve = diskReserveOf(stateDir);
   return {
-    read: async (name) => (await readIfExists(join(stateDir, name)))?.toString("utf8"),
+    read: (name) => readIfExists(join(stateDir, name)),
     write: (name, text) => reserve.use(() => writeDurably(join(stateDir, name), text)),
-    readBytes: (name) => readIfExists(join(stateDir, name)),
+    readBytes: (name) => readBytesIfExists(join(stateDir, name)),
     writeBytes: (name, bytes, ownership) => writeDurably(join(stateDir, name), bytes, ownership),
     list: (directory) => listIfExists(join(stateDir, directory)),
     path: (name) => join(stateDir, name),
@@ -55,7 +55,7 @@ export function createAgentDisk(stateDir: string, runtimeDir: string): AgentDisk
       await mkdir(path, { recursive: true });
       await writeFolder(path, entries);
     },
-    readVolatile: async (name) => (await readIfExists(join(runtimeDir, name)))?.toString("utf8"),
+    readVolatile: (name) => readIfExists(join(runtimeDir, name)),
     async writeVolatile(name, text) {
       const path = join(runtimeDir, name);
       // synchronous on purpose: this writes to tmpfs every few seconds, and the thread pool would be slower
@@ -73,12 +73,25 @@ export function createAgentDisk(stateDir: string, runtimeDir: string): AgentDisk
 }
 
 /** Returns undefined if the file does not exist. */
-export async function readIfExists(path: string): Promise<Buffer | undefined> {
+export async function readIfExists(path: string): Promise<string | undefined> {
+  return (await readBytesIfExists(path))?.toString("utf8");
+}
+
+async function readBytesIfExists(path: string): Promise<Buffer | undefined> {
   try {
     return await readFile(path);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
     throw error;
+  }
+}
+
+export async function isEmptyFolder(path: string): Promise<boolean> {
+  const folder = await opendir(path);
+  try {
+    return (await folder.read()) === null;
+  } finally {
+    await folder.close();
   }
 }
 

@@ -2,13 +2,14 @@
 // address, and writes each task's resolv.conf. That file is created before the container. It is updated in place,
 // because a bind mount keeps referring to the original file.
 
-import { chmod, mkdir, open, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { chmod, mkdir, open, readdir, rm, writeFile } from "node:fs/promises";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { TaskAssignment } from "../../../../src/core/model/assignments.ts";
 import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
+import { readIfExists } from "../../state/disk.ts";
 import { type HostCommand, mustRun } from "../run-command.ts";
 import { Forwarder } from "./forwarder.ts";
 import { type ResolverState, listen, type NameServer } from "./name-server.ts";
@@ -203,14 +204,5 @@ async function writeInPlace(path: string, text: string): Promise<void> {
     await file.sync();
   } finally {
     await file.close();
-  }
-}
-
-async function readIfExists(path: string): Promise<string | undefined> {
-  try {
-    return await readFile(path, "utf8");
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
-    throw error;
   }
 }

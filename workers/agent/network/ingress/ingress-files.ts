@@ -1,8 +1,9 @@
 // Stores the ingress proxy's configuration, maps and certificates. Files are written atomically, only when their
 // content differs, and are readable only by root.
 
-import { mkdir, open, readdir, readFile, rename, rm } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { readdir, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { readIfExists, writeDurably } from "../../state/disk.ts";
 
 export interface IngressFiles {
   /** Returns undefined if the file does not exist. */
@@ -23,15 +24,7 @@ export function createIngressFiles(directory: string): IngressFiles {
     async write(name, text) {
       const path = join(directory, name);
       if ((await readIfExists(path)) === text) return false;
-      await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-      const file = await open(`${path}.new`, "w", 0o600);
-      try {
-        await file.writeFile(text);
-        await file.sync();
-      } finally {
-        await file.close();
-      }
-      await rename(`${path}.new`, path);
+      await writeDurably(path, text);
       return true;
     },
     async list(name) {
@@ -45,13 +38,4 @@ export function createIngressFiles(directory: string): IngressFiles {
     remove: (name) => rm(join(directory, name), { force: true }),
     clear: () => rm(directory, { recursive: true, force: true }),
   };
-}
-
-async function readIfExists(path: string): Promise<string | undefined> {
-  try {
-    return await readFile(path, "utf8");
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
-    throw error;
-  }
 }

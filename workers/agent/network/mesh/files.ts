@@ -1,7 +1,8 @@
-// Reads and writes the small text files of the mesh.
+// Writes the small text files of the mesh.
 
-import { mkdir, readFile, rename, writeFile } from "node:fs/promises";
+import { mkdir, rename, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
+import { readIfExists } from "../../state/disk.ts";
 
 /** Writes a file atomically. Returns true if its content changed. */
 export async function writeIfChanged(path: string, text: string, mode = 0o600): Promise<boolean> {
@@ -10,13 +11,4 @@ export async function writeIfChanged(path: string, text: string, mode = 0o600): 
   await writeFile(`${path}.new`, text, { mode, flush: true });
   await rename(`${path}.new`, path);
   return true;
-}
-
-export async function readIfExists(path: string): Promise<string | undefined> {
-  try {
-    return await readFile(path, "utf8");
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
-    throw error;
-  }
 }

@@ -5,7 +5,8 @@
 // hardware.
 
 import { readFile } from "node:fs/promises";
-import { readIfExists, writeIfChanged } from "./files.ts";
+import { readIfExists } from "../../state/disk.ts";
+import { writeIfChanged } from "./files.ts";
 
 /** A network interface. `address` is its MAC address, and `addresses` are its IPv4 addresses in CIDR notation. */
 export type HostLink = { readonly address: string; readonly addresses: readonly string[] };

@@ -4,6 +4,7 @@ import { existsSync } from "node:fs";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { BackupOperations, ResticRequest } from "../../../../src/core/protocol/backup-calls.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
+import { withOperationLock } from "../operation-lock.ts";
 import { servePeer, withPeerCommand } from "../peer-pipe.ts";
 import { backUp } from "./back-up.ts";
 import { runCaptured } from "./backup-host.ts";
@@ -30,7 +31,6 @@ export function createBackupOperations(run = runCaptured): {
         );
       return peer === undefined ? start() : withPeerCommand(context, peer, start);
     };
-  const exclusive = createVolumeLocks();
   const noResult = (): null => null;
   return {
     initRepository: resticOperation((restic, { format }) => initRepository(restic, format).then(noResult)),
@@ -52,30 +52,10 @@ export function createBackupOperations(run = runCaptured): {
   };
 }
 
-/**
- * Returns a wrapper that runs one operation at a time for each volume. The coordinator never runs two at once, so an
- * operation that is still running must have lost its connection. That operation is cancelled. The new one waits until
- * the old one has cleaned up and run its `after` hook.
- */
-function createVolumeLocks(): <Input, Result>(operation: Operation<Input, Result>) => Operation<Input, Result> {
-  const active = new Map<string, { readonly abort: AbortController; readonly ended: Promise<unknown> }>();
-  return (operation) => async (context, request) => {
-    const { volumeId } = request.access;
-    const earlier = active.get(volumeId);
-    earlier?.abort.abort();
-    const abort = new AbortController();
-    const signal = AbortSignal.any([context.signal, abort.signal]);
-    const result = Promise.resolve(earlier?.ended).then(() => {
-      signal.throwIfAborted();
-      return operation({ ...context, signal }, request);
-    });
-    active.set(volumeId, { abort, ended: result.catch(() => undefined) });
-    try {
-      return await result;
-    } finally {
-      if (active.get(volumeId)?.abort === abort) active.delete(volumeId);
-    }
-  };
+/** Runs one such operation at a time for each volume. A new one waits until the old one has run its `after` hook. */
+function exclusive<Input, Result>(operation: Operation<Input, Result>): Operation<Input, Result> {
+  return (context, request) =>
+    withOperationLock(context, `backups of ${request.access.volumeId}`, (inner) => operation(inner, request));
 }
 
 function findSftpServer(): string {

@@ -4,10 +4,11 @@
 // password.
 
 import { existsSync } from "node:fs";
-import { mkdir, open, readdir, readFile, rename, rm } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { mkdir, readdir, readFile, rm } from "node:fs/promises";
+import { join } from "node:path";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { EmptyRepository } from "../../../../src/core/protocol/backup-calls.ts";
+import { writeDurably } from "../../state/disk.ts";
 import type { BackupHost } from "./backup-host.ts";
 import { type ResticSession, withRestic } from "./restic.ts";
 import { initRepository } from "./snapshots.ts";
@@ -51,15 +52,6 @@ export async function storeRepository(path: string, { keyName, key, config }: Em
     );
   // Delete the keys of an interrupted attempt. restic would try them first, and then fail to read the config.
   for (const name of await readdir(join(path, "keys"))) await rm(join(path, "keys", name));
-  await writeDurably(join(path, "keys", keyName), key);
-  await writeDurably(join(path, "config"), config);
-}
-
-async function writeDurably(path: string, base64: string): Promise<void> {
-  await using file = await open(`${path}.new`, "w", 0o600);
-  await file.writeFile(base64, "base64");
-  await file.sync();
-  await rename(`${path}.new`, path);
-  await using folder = await open(dirname(path));
-  await folder.sync();
+  await writeDurably(join(path, "keys", keyName), Buffer.from(key, "base64"));
+  await writeDurably(join(path, "config"), Buffer.from(config, "base64"));
 }

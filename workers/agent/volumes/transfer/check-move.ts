@@ -1,10 +1,11 @@
 // Checks a node for problems that would make a volume move fail. The checks run before the services are stopped, so a
 // rejected move causes no outage.
 
-import { opendir } from "node:fs/promises";
 import { dirname } from "node:path";
 import { DavitError, isNoSpaceError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { CopyNames, Space } from "../../../../src/core/protocol/volume-transfer-calls.ts";
+import { isEmptyFolder } from "../../state/disk.ts";
+import { unlessVanished } from "../backup/walk.ts";
 import { hasHistory } from "../has-history.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { availableSpace, usedSpace } from "../space.ts";
@@ -81,8 +82,8 @@ async function checkNoUnmanagedData(
 ): Promise<void> {
   const existing = await context.volumes.inspect(volume);
   if (existing === undefined) return;
-  const path = await dataPathOf(context, volume);
-  if (hasCoordinatorRecord || (await hasHistory(context.clusterId, existing)) || (await isEmpty(path))) return;
+  const isEmpty = (await unlessVanished(isEmptyFolder(await dataPathOf(context, volume)))) ?? true;
+  if (hasCoordinatorRecord || isEmpty || (await hasHistory(context.clusterId, existing))) return;
   throw new DavitError(
     "conflict",
     `a volume ${volume} exists on the target node, with data that davit does not manage`,
@@ -90,11 +91,4 @@ async function checkNoUnmanagedData(
       hint: `choose another node. Or, if that data is not needed, run docker volume rm ${volume} on that node, then move the volume again`,
     },
   );
-}
-
-async function isEmpty(path: string): Promise<boolean> {
-  const folder = await opendir(path).catch(() => undefined);
-  const entry = await folder?.read();
-  await folder?.close();
-  return entry === undefined || entry === null;
 }

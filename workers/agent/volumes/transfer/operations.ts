@@ -2,7 +2,8 @@
 
 import type { TransferOperations } from "../../../../src/core/protocol/volume-transfer-calls.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
-import { discardStaging, withStagingLock } from "../staging.ts";
+import { withOperationLock } from "../operation-lock.ts";
+import { discardStaging } from "../staging.ts";
 import { exportArchive, importArchive } from "./archives.ts";
 import { checkMoveSource, checkMoveTarget } from "./check-move.ts";
 import { pauseUsers, resumeUsers } from "./pause.ts";
@@ -14,7 +15,7 @@ import { discardListings, saveListing, scanChanges } from "./scan-changes.ts";
 function locked<Request extends { readonly staging: string }, Result>(
   operation: (context: OperationContext, request: Request) => Promise<Result>,
 ): typeof operation {
-  return (context, request) => withStagingLock(context, request.staging, (inner) => operation(inner, request));
+  return (context, request) => withOperationLock(context, request.staging, (inner) => operation(inner, request));
 }
 
 export const TRANSFER_OPERATIONS: { readonly [Name in keyof TransferOperations]: VolumeOperation<Name> } = {
