@@ -15,7 +15,7 @@ import type { NodeTrafficStats } from "../core/model/traffic-stats.ts";
 import type { AuditDraft, AuditEntry, DavitEvent, Node, SshAddress, Volume } from "../core/model/records.ts";
 import type { SecretValue } from "../core/model/secret.ts";
 import type { BackupSource, Snapshot } from "../core/model/volume-backup.ts";
-import type { ImportedArchive } from "../core/protocol/volume-transfer-calls.ts";
+import type { DeletePrevious, ImportedArchive } from "../core/protocol/volume-transfer-calls.ts";
 import type { VolumeTransfer } from "../core/model/volume-transfer.ts";
 import type { World } from "../core/model/world.ts";
 import type { StorageStatus } from "../core/problems/coordinator.ts";
@@ -172,13 +172,13 @@ export interface Backend {
   readVolume(id: NodeId, volume: Volume): AsyncGenerator<Uint8Array, void>;
   /**
    * Unpacks an archive on a node into a staging area beside the volume, and cleans up on failure. With
-   * `mayDeletePrevious`, the volume's existing files are deleted if the disk cannot hold both the old and the new data.
+   * `deletePrevious`, the volume's existing files are deleted if the disk cannot hold both the old and the new data.
    */
   receiveVolume(
     id: NodeId,
     volume: Volume,
     archive: AsyncIterable<Uint8Array>,
-    mayDeletePrevious: boolean,
+    deletePrevious?: DeletePrevious,
   ): Promise<ImportedArchive>;
   /** Deletes the data that `receiveVolume` unpacked into the staging area. */
   discardVolume(id: NodeId, volume: Volume): Promise<void>;

@@ -28,7 +28,7 @@ export function dataHint(world: World, nowMs: number, { mode }: Service, names: 
     const hint = hintForVolume(world, nowMs, volume);
     if (hint !== undefined) return hint;
   }
-  return hintForSplitVolumes(world, volumes) ?? hintForOldCopies(world, volumes);
+  return hintForSplitVolumes(world, volumes) ?? hintForOldCopies(world, nowMs, volumes);
 }
 
 export function isDataUnavailable(world: World, service: Service, names: readonly string[]): boolean {
@@ -72,7 +72,7 @@ function hintForSplitVolumes({ state }: World, volumes: readonly Volume[]): stri
  * the volume is not assigned to any node. It then needs a node that has no outdated copy of it, because davit never
  * starts a task on an outdated copy automatically.
  */
-function hintForOldCopies({ state, presence }: World, volumes: readonly Volume[]): string | undefined {
+function hintForOldCopies({ state, presence }: World, nowMs: number, volumes: readonly Volume[]): string | undefined {
   const pins = volumes.map((volume) => ({ volume, nodeIds: [], staleNodeIds: [], ...state.volumePin.get(volume.id) }));
   const located = pins.find(({ nodeIds }) => nodeIds.length > 0);
   const usableIds = [...state.node.values()]
@@ -90,9 +90,7 @@ function hintForOldCopies({ state, presence }: World, volumes: readonly Volume[]
     const node = nodeName(state, nodeId);
     return `${located.volume.name} is on ${node}, which has an old copy of ${name}. To go on with that copy, run davit volume use ${name} --node ${node}. To start with an empty volume, run davit volume move ${located.volume.name} NODE`;
   }
-  const hasReplica = volumeView(state, volume).copy?.at !== undefined;
-  const promote = hasReplica ? `davit volume promote ${name} (from the second copy) or ` : "";
-  return `run ${promote}davit volume use ${name} --node NODE (from the old copy on that node). To start with an empty volume, add a node`;
+  return recoveryAdvice(volumeView(state, volume), (time) => nowMs - Date.parse(time));
 }
 
 /** Returns the hint for a volume whose data is on this node, or undefined if the node is available. */

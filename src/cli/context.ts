@@ -78,6 +78,8 @@ export interface CliContext extends CommandContext {
   readonly pipeOut: ((bytes: Uint8Array) => Promise<void>) | undefined;
   /** Streams standard input. Undefined if standard input is a terminal. */
   readonly pipeIn: (() => AsyncIterable<Uint8Array>) | undefined;
+  /** Streams standard input from its start, any number of times. Returns undefined unless it is a regular file. */
+  readonly openStdinFile: () => AsyncIterable<Uint8Array> | undefined;
   /** Reads all of standard input as text. */
   readonly readStdin: () => Promise<string>;
   /** Calls the listener on Ctrl-C instead of exiting. Returns a function that removes the listener. */

@@ -1,5 +1,6 @@
 // Creates the `CliContext` for commands from this process's streams, terminal and clock.
 
+import { createReadStream, fstatSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { Writable } from "node:stream";
 import type { DavitClient } from "../client/types.ts";
@@ -50,6 +51,8 @@ export function createProcessContext(
     ask,
     pipeOut: process.stdout.isTTY ? undefined : writeOut,
     pipeIn: process.stdin.isTTY ? undefined : () => Bun.stdin.stream(),
+    openStdinFile: () =>
+      fstatSync(0).isFile() ? createReadStream("", { fd: 0, start: 0, autoClose: false }) : undefined,
     readStdin: async () => await Bun.stdin.text(),
     onInterrupt: (listener) => {
       process.once("SIGINT", listener);

@@ -55,7 +55,12 @@ export interface DavitClient extends CallRoute {
    */
   importVolume(
     ref: string,
-    query: { readonly node?: string; readonly allowEmpty?: boolean; readonly deletePrevious?: boolean },
+    query: {
+      readonly node?: string;
+      readonly allowEmpty?: boolean;
+      readonly deletePrevious?: boolean;
+      readonly size?: number;
+    },
     archive: AsyncIterable<Uint8Array>,
   ): Promise<VolumeView>;
   /** Uploads an image layer or config, starting at `offset`. `sizeBytes` and `offset` count uncompressed bytes. */

@@ -5,7 +5,7 @@
 import { z } from "@hono/zod-openapi";
 import { optional, text } from "./response-fields.ts";
 import { volumeBackupSchema } from "./backups.ts";
-import { endpoint, booleanParam } from "./endpoint.ts";
+import { endpoint, booleanParam, integerParam } from "./endpoint.ts";
 import { shortText } from "./fields.ts";
 import type { Infer } from "./infer.ts";
 
@@ -49,6 +49,8 @@ const volumeSchema = z
     hold: optional(z.object({ reason: text, hint: text })),
     /** Set if the node in `nodes` no longer has the data, because it was deleted outside davit. */
     isMissing: optional(z.literal(true)),
+    /** Set if the volume has started empty after `volume forget`, so only its old data has the earlier contents. */
+    isForgotten: optional(z.literal(true)),
     /**
      * Why no node can hold the second copy of the data. The setting `x-davit.copies` requests that copy. Absent if a
      * node can hold it.
@@ -58,7 +60,14 @@ const volumeSchema = z
      * Set if this volume holds the data that another volume had before an import or a restore. Gives the other volume's
      * name and the time at which its data was replaced.
      */
-    replaced: optional(z.object({ volume: text, at: z.iso.datetime() })),
+    replaced: optional(
+      z.object({
+        volume: text,
+        at: z.iso.datetime(),
+        /** Set if the data is a second copy which was kept because the other volume had lost most of its data. */
+        isKeptCopy: optional(z.literal(true)),
+      }),
+    ),
     /** The second copy of the data, on another node, if `x-davit.copies` asks for one. */
     copy: optional(
       z.object({
@@ -118,6 +127,8 @@ const volumeSizeSchema = z
     node: text,
     /** The size of the volume's data on this node. If absent, `message` says why it is unknown. */
     bytes: optional(z.int()),
+    /** Set if the node answers, but does not have the volume. */
+    isMissing: optional(z.literal(true)),
     message: optional(text),
   })
   .openapi("VolumeSize");
@@ -242,7 +253,10 @@ export const importVolume = endpoint("PUT /v1/volumes/{ref}/data", {
   query: nodeQuery.extend({
     allowEmpty: booleanParam("accept an archive without files, which empties the volume"),
     deletePrevious: booleanParam(
-      "if the node has no space for both the archive and the volume's data, delete that data for good; no container may be using it",
+      "if the node has no space for both the archive and the volume's data, delete that data for good; no container may be using it. Needs `size`",
+    ),
+    size: integerParam(
+      "with `deletePrevious`: the bytes that the unpacked files need. Nothing is deleted unless they fit",
     ),
   }),
   takes: "tar",

@@ -1,6 +1,7 @@
 // Runs CLI commands in this process, with a client for a test API server, captured output and a fake clock. Short
 // delays elapse immediately; longer ones elapse when the test advances the clock.
 
+import { Readable } from "node:stream";
 import type { Cluster, ClusterFlags } from "../../src/cli/clusters/choose-cluster.ts";
 import { ClusterSelection } from "../../src/cli/clusters/cluster-selection.ts";
 import type { DavitClient } from "../../src/client/types.ts";
@@ -13,6 +14,7 @@ import { UP_HELP } from "../../src/coordinator/options.ts";
 
 export type HarnessOptions = {
   readonly client?: DavitClient;
+  readonly isStdinFile?: boolean;
   readonly isTerminal?: boolean;
   readonly hasColor?: boolean;
   /** Answers to prompts, in order. If absent, the CLI cannot prompt. */
@@ -125,6 +127,8 @@ export class Harness {
           : async function* () {
               yield Buffer.from(stdin, "latin1");
             },
+      openStdinFile: () =>
+        this.#options.isStdinFile === true ? Readable.from([Buffer.from(stdin, "latin1")]) : undefined,
       readStdin: async () => stdin,
       onInterrupt: (interrupted) => {
         this.#interrupt = interrupted;

@@ -88,7 +88,7 @@ test("after a failed volume import has deleted the previous data, the empty volu
   const ownedAfter = async (message: string): Promise<unknown> => {
     backend.receiveVolume = () => Promise.reject(new DavitError("conflict", message));
     const archive = (async function* () {})();
-    await expect(client.importVolume("shop_data", { deletePrevious: true }, archive)).rejects.toThrow(message);
+    await expect(client.importVolume("shop_data", { deletePrevious: true, size: 1 }, archive)).rejects.toThrow(message);
     return backend.model.state.volumeBackup.get(id)?.ownRepositories;
   };
   expect(await ownedAfter("the archive does not fit")).toEqual(["/mnt/nas"]);

@@ -1,7 +1,7 @@
 // Tests the commands that choose which data a volume's services use, and what davit says about second copies.
 
-import { expect, test } from "vitest";
-import { nextTransferAction } from "../../src/core/commands/volumes/volume-transfers.ts";
+import { expect, test, vi } from "vitest";
+import { completeTransfer, nextTransferAction } from "../../src/core/commands/volumes/volume-transfers.ts";
 import { clusterOf } from "../../src/core/facts/nodes.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId, type VolumeId } from "../../src/core/model/ids.ts";
@@ -169,7 +169,7 @@ test("`volume ls` lists partial data that waits for its deletion on a node that 
   expect(cli.stderr).toContain("partial data (Docker volume davit-incoming-v1) may still be on n2: the node is down");
 });
 
-test("`volume prune` warns before it deletes the old copies of a volume that has no current data", async () => {
+test("`volume prune` deletes the old copies of a volume that has no current data only with --force", async () => {
   const { backend, client, id } = await serveShop();
   backend.model.state.volumePin.set(id, {
     id,
@@ -178,7 +178,41 @@ test("`volume prune` warns before it deletes the old copies of a volume that has
     hasReplacedData: true,
   });
   const cli = new Harness({ client, answers: ["n"] });
-  await cli.run("volume", "prune");
-  expect(cli.stderr).toContain("shop_data has no current data, so its old data may be all that is left");
+  await cli.run("volume", "prune", "--yes", "--detach");
+  expect(cli.stderr).toContain("it has no current data, so the old data may be all that is left");
+  expect(await client("GET /v1/volume-deletions")).toEqual([]);
+  await cli.run("volume", "prune", "--force");
   expect(cli.stdout.match(/may have writes that no other node has/g)).toHaveLength(1);
+});
+
+test("`volume prune` keeps the old copy of a volume whose data was deleted a moment ago, and warns if it is much larger", async () => {
+  const { backend, client } = await serveShop();
+  const cli = new Harness({ client, answers: ["n"] });
+  backend.sizeOf = (node) => (node === "n1" ? 4_096 : 90_000);
+  await cli.run("volume", "prune");
+  expect(cli.stdout).toContain("warning: the current data of shop_data has only 4.0 KiB");
+  backend.volumeSizes = async () => new Map();
+  backend.goneVolumes = ["shop_data"];
+  await cli.run("volume", "prune", "--yes", "--force", "--detach");
+  expect(cli.stderr).toContain("its current data is gone from n1");
+  expect(await client("GET /v1/volume-deletions")).toEqual([]);
+});
+
+test("if the only other node has an old copy, `volume forget` starts the service there with an empty volume, and `volume prune` keeps the old data", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state } = backend.model;
+  backend.model.lose(N1);
+  const cli = new Harness({ client });
+  const forgotten = cli.run("volume", "forget", "shop_data");
+  await vi.waitFor(() => expect(cli.stderr).toContain("takes the place of the copy on n2"), { timeout: 20_000 });
+  const [transfer = ""] = state.volumeTransfer.keys();
+  await backend.mutate(completeTransfer(asId(transfer), new Map([[id, "shop_data.replaced-1"]])));
+  backend.run(20_000);
+  expect(await forgotten, cli.stderr).toBe(0);
+  expect([...state.task.values()].filter(({ desired }) => desired === "running")).toMatchObject([{ nodeId: N2 }]);
+  await cli.run("volume", "prune", "--yes", "--detach");
+  expect(cli.stderr).toContain("it has started empty after davit volume forget");
+  expect(state.volumeDeletion.size).toBe(0);
+  await cli.run("volume", "prune", "--yes", "--detach", "--force");
+  expect([state.volumeDeletion.size, state.volumePin.get(id)?.isForgotten]).toEqual([2, undefined]);
 });

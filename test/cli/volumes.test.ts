@@ -208,6 +208,13 @@ test("`node drain` lists the services that will stop because their data is on th
   expect(await back.run("node", "drain", other, "--move-volumes")).not.toBe(0);
   expect(back.stderr).toMatch(/no other node is suitable: .*draining/);
   expect(back.stderr).toContain(`cannot drain ${other}: the data of shop_data did not move`);
+  for (let turn = 0; turn < 2; turn++) {
+    const forced = new Harness({ client });
+    expect(await forced.run("node", "drain", other, "--move-volumes", "--yes", "--detach")).toBe(4);
+    expect(forced.stderr).toMatch(/no other node is suitable.*shop_data did not move, and is still only on/s);
+    expect(forced.stderr).not.toContain("to move the data first");
+    backend.run(20_000);
+  }
 });
 
 test("`volume ls` shows a volume replica's age, and after the primary node is lost, `volume promote` switches to the replica on confirmation", async () => {
@@ -262,8 +269,10 @@ test("after the node with a volume's data is removed, `status` and `volume promo
   expect(cli.stdout).toContain("run davit volume promote shop_data (the second copy on n2, 20 s old)");
   await cli.run("volume", "promote", "shop_data");
   expect(cli.stderr).toContain("what was written later is only on n1");
+  await client("PATCH /v1/nodes/{ref}", { ref: "n2", body: { availability: "pause" } });
   expect(await cli.run("volume", "forget", "shop_data")).toBe(0);
   expect(cli.stderr).toContain("shop_data has a second copy on n2");
+  await client("PATCH /v1/nodes/{ref}", { ref: "n2", body: { availability: "active" } });
   backend.run(20_000);
   expect((await client("GET /v1/services/{ref}", { ref: "shop_store" })).problem?.hint).toContain(
     "davit volume promote shop_data",
@@ -430,4 +439,39 @@ test("`volume promote` refuses a volume replica whose data was deleted from its 
   expect(await cli.run("volume", "promote", "shop_data", "--yes")).toBe(4);
   expect(cli.stderr).toContain("cannot promote the copy of shop_data: n2 no longer has shop_data");
   expect(volumePin.get(id)?.nodeIds).toEqual(["n1"]);
+});
+
+test("`volume import --delete-previous` sends nothing unless the archive is a complete file, and tells the node its size", async () => {
+  const { backend, client } = await serveShop();
+  const uploads: unknown[] = [];
+  backend.receiveVolume = async (...[, , , deletePrevious]: unknown[]) => {
+    uploads.push(deletePrevious);
+    throw new DavitError("conflict", "the archive does not fit");
+  };
+  const archive = tarOf("head -c 5000 /dev/zero > a");
+  const errorOf = async (stdin: Buffer, isStdinFile: boolean): Promise<string> => {
+    const cli = new Harness({ client, stdin: stdin.toString("latin1"), isStdinFile });
+    await cli.run("volume", "import", "shop_data", "--delete-previous");
+    return cli.stderr;
+  };
+  expect(await errorOf(archive, false)).toContain("does not accept a pipe");
+  expect(await errorOf(archive.subarray(0, 2_000), true)).toContain("cut off");
+  expect(await errorOf(gzipSync(archive), true)).toContain("does not fit");
+  expect(uploads).toEqual([{ neededBytes: 3 * 4_096 }]);
+});
+
+test("when the node refuses a large upload midway, `volume import` always shows the node's reason", async () => {
+  const { backend, client } = await serveShop();
+  backend.receiveVolume = async (_node, _volume, archive) => {
+    let bytes = 0;
+    for await (const chunk of archive) if ((bytes += chunk.length) > 2_000_000) break;
+    throw new DavitError("conflict", "not enough disk space");
+  };
+  const header = tarOf("truncate -s 30M a", "a").subarray(0, 512);
+  async function* upload(): AsyncGenerator<Uint8Array> {
+    yield header;
+    for (let count = 0; count < 400; count++) yield new Uint8Array(65_536);
+  }
+  for (let turn = 0; turn < 20; turn++)
+    await expect(client.importVolume("shop_data", {}, upload())).rejects.toThrow("not enough disk space");
 });

@@ -92,6 +92,13 @@ export class VolumeNode {
         this.#change();
         this.#entry(volume).files.set(name, text);
       },
+      // Each write counts as a file of one byte.
+      compareData: async (previous, next) => {
+        const [writes = [], nextWrites] = [this.writesOf(previous.name), new Set(this.writesOf(next.name))];
+        const [files, removedFiles] = [writes.length, writes.filter((write) => !nextWrites.has(write)).length];
+        return { files, bytes: files, removedFiles, removedBytes: removedFiles, unchangedFiles: files - removedFiles };
+      },
+      separateData: async () => this.#change(),
       moveData: async (from, to) => {
         this.#change();
         const [source, target] = [this.#entry(from), this.#entry(to)];

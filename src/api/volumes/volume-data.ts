@@ -24,6 +24,7 @@ import type { Volume } from "../../core/model/records.ts";
 import type { VolumeTransfer } from "../../core/model/volume-transfer.ts";
 import type { State, World } from "../../core/model/world.ts";
 import { type ArchiveContents, validateTarStream } from "../../core/protocol/tar-validation.ts";
+import type { DeletePrevious } from "../../core/protocol/volume-transfer-calls.ts";
 import type * as contract from "../../contract/volumes.ts";
 import type { Backend } from "../backend.ts";
 import { type Handlers, mutate, writeAuditEntry, requireStackAccess } from "../bind.ts";
@@ -44,7 +45,12 @@ export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
     "GET /v1/volumes/{ref}/data": ({ params, query, actor, c }) =>
       exportVolume(deps, actor, { ref: params.ref, ...query }, c.req.method === "HEAD"),
     "PUT /v1/volumes/{ref}/data": async ({ params, query, actor, ifMatch, c }) => {
-      const { allowEmpty = false, deletePrevious = false, ...location } = query;
+      const { allowEmpty = false, deletePrevious: mayDelete = false, size, ...location } = query;
+      if (mayDelete !== (size !== undefined))
+        throw new DavitError("invalid_input", "deletePrevious and size must be given together", {
+          hint: "set size to the bytes that the unpacked files need, so that no data is deleted for an archive that cannot fit",
+        });
+      const deletePrevious = size === undefined ? undefined : { neededBytes: size };
       const { volume, imported } = await receiveVolume(
         deps,
         { actor, ifMatch, allowEmpty, deletePrevious, archive: c.req.raw.body },
@@ -197,11 +203,14 @@ type Upload = {
   readonly actor: Actor;
   readonly ifMatch: IfMatch | undefined;
   readonly allowEmpty: boolean;
-  readonly deletePrevious: boolean;
+  readonly deletePrevious: DeletePrevious | undefined;
   readonly archive: ReadableStream<Uint8Array> | null;
 };
 
-type ImportResult = ArchiveContents & { readonly replacedFiles: number; readonly isPreviousDataDeleted?: true };
+type ImportResult = ArchiveContents & {
+  readonly replacedFiles: number;
+  readonly isPreviousDataDeleted?: true;
+};
 
 /**
  * Uploads an archive to the volume's node and starts the import. Resolves once the upload is complete; the volume's

@@ -4,17 +4,20 @@
 import type * as contract from "../../contract/volumes.ts";
 import { ifUnchanged } from "../../core/commands/if-match.ts";
 import { findByNameOrId } from "../../core/commands/resolve.ts";
+import { planEmptyStart } from "../../core/commands/volumes/empty-start.ts";
 import { promoteVolumeReplica } from "../../core/commands/volumes/promote-volume-replica.ts";
 import { nodeWithStaleData, useVolumeData } from "../../core/commands/volumes/use-volume-data.ts";
 import { nodeName } from "../../core/commands/volumes/volume-deletions.ts";
-import { volumesToSwitch } from "../../core/commands/volumes/volume-transfers.ts";
+import { importVolume, resolveImportTarget, volumesToSwitch } from "../../core/commands/volumes/volume-transfers.ts";
 import { forgetData } from "../../core/commands/volumes/volumes.ts";
 import { primaryNodeOf, volumeReplicaOf } from "../../core/facts/volume-replicas.ts";
+import { transferOf } from "../../core/facts/volume-transfers.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { Volume } from "../../core/model/records.ts";
 import type { State, World } from "../../core/model/world.ts";
 import { lostReplicaVolumes } from "../../core/volume-history/review-inventories.ts";
 import { type Handlers, mutate, requireStackAccess } from "../bind.ts";
+import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { volumeView } from "./volume-views.ts";
 
@@ -34,6 +37,7 @@ export function recoveryHandlers(deps: ApiDependencies) {
       const forget = forgetData({ ref: id, node, companions, isConnected: (other) => presence.get(other) === "ready" });
       const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), forget);
       const { result } = await mutate(deps, actor, "volume.forget", command);
+      if (node === undefined) await setOldCopiesAside(deps, actor, result);
       return volumeView(backend.world().state, result);
     },
     "POST /v1/volumes/{ref}/use": async ({ params, body: { node }, actor, ifMatch }) => {
@@ -58,6 +62,25 @@ export function recoveryHandlers(deps: ApiDependencies) {
       return volumeView(backend.world().state, result);
     },
   } satisfies Partial<Handlers<typeof contract>>;
+}
+
+/** Imports an empty archive if the volume's services could not start otherwise. The old copy stays as replaced data. */
+async function setOldCopiesAside(deps: ApiDependencies, actor: Actor, volume: Volume): Promise<void> {
+  const { backend } = deps;
+  const { nodeId, volumes = [] } = planEmptyStart(backend.world(), backend.nowMs(), volume) ?? {};
+  for (const member of volumes) {
+    if (transferOf(backend.world().state, member.id) !== undefined) continue;
+    requireStackAccess(deps, actor, "volume.forget", member.stack);
+    const input = { ref: member.id, node: nodeId, worldOf: (state: State) => ({ ...backend.world(), state }) };
+    const { node } = resolveImportTarget(backend.world().state, input);
+    await backend.receiveVolume(node.id, member, emptyArchive());
+    await mutate(deps, actor, "volume.forget", importVolume(input, { isEmpty: true }));
+  }
+}
+
+/** Two blocks of zeros end a tar archive. */
+async function* emptyArchive(): AsyncGenerator<Uint8Array> {
+  yield new Uint8Array(2 * 512);
 }
 
 /**

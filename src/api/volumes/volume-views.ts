@@ -45,7 +45,15 @@ export function volumeView(state: State, volume: Volume): VolumeView {
     nodes: ids.flatMap((nodeId) => state.node.get(nodeId)?.name ?? []),
     ...(removedNodes.length === 0 ? {} : { removedNodes }),
     ...(staleNodeIds.length === 0 ? {} : { oldOn: staleNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
-    ...(originalName === undefined ? {} : { replaced: { volume: originalName, at: iso(volume.createdAtMs) } }),
+    ...(originalName === undefined
+      ? {}
+      : {
+          replaced: {
+            volume: originalName,
+            at: iso(volume.createdAtMs),
+            ...optionalField("isKeptCopy", volume.isKeptCopy),
+          },
+        }),
     ...dataStateFields(state, volume),
     ...optionalField("copy", standbyCopyView(state, volume)),
     ...optionalField("transfer", transferView(state, volume)),
@@ -64,10 +72,11 @@ export function volumeView(state: State, volume: Volume): VolumeView {
 function dataStateFields(
   state: State,
   volume: Volume,
-): Pick<VolumeView, "lastUsed" | "hold" | "isMissing" | "noCopyReason"> {
+): Pick<VolumeView, "lastUsed" | "hold" | "isMissing" | "isForgotten" | "noCopyReason"> {
   const {
     staleUsedAtMs = {},
     isMissing,
+    isForgotten,
     noReplicaReason,
     nodeIds = [],
     staleNodeIds = [],
@@ -81,6 +90,7 @@ function dataStateFields(
     ...(lastUsed.length === 0 ? {} : { lastUsed }),
     ...optionalField("hold", volumeHold(state, volume)),
     ...optionalField("isMissing", isMissing),
+    ...optionalField("isForgotten", isForgotten),
     ...optionalField("noCopyReason", noReplicaReason),
   };
 }
@@ -129,7 +139,9 @@ export async function volumeSizes(
     const node = nodeName(state, nodeId);
     try {
       const sizes = await backend.volumeSizes(nodeId, names);
+      const missing = names.every((name) => sizes.has(name)) ? [] : await backend.missingVolumes(nodeId, names);
       return names.map((volume) => {
+        if (missing.includes(volume)) return { volume, node, isMissing: true, message: "the node does not have it" };
         const size = sizes.get(volume);
         return {
           volume,

@@ -20,7 +20,8 @@ import { manyRefs, oneRef, volumeNames } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { formatAge, formatBytes } from "../render/units.ts";
 import { renderBackup, volumeBackup, volumeRestore, volumeSnapshots } from "./backup.ts";
-import { volumeExport, volumeImport, volumeMove } from "./data.ts";
+import { volumeExport, volumeImport, volumeMove, waitForTransfer } from "./data.ts";
+import { isReady, type PruneFacts, type PruneSelection, selectForPrune, sizeWarning } from "./prune-selection.ts";
 import { volumeUse } from "./use.ts";
 import { DEFAULT_TIMEOUT_MS, WAIT_FLAGS } from "../wait.ts";
 
@@ -186,43 +187,7 @@ const volumeRm = buildCommand<RmFlags, string[], CliContext>({
   },
 });
 
-type PruneFlags = Omit<RmFlags, "keepData"> & { readonly all: boolean; readonly yes: boolean };
-
-type PruneSelection = Readonly<Record<"unused" | "withStaleData" | "kept", readonly VolumeView[]>>;
-
-/**
- * Selects the data to prune. The `unused` volumes are deleted entirely. The volumes in `withStaleData` lose only their
- * outdated copies (`oldOn`). `kept` lists the volumes whose current data is unreachable, missing or in doubt. Their old
- * data may be the only data left, so it must not be deleted. Old data means outdated copies and data that an import or
- * a restore has replaced.
- */
-function selectForPrune(volumes: readonly VolumeView[], all: boolean, downNodes: readonly string[]): PruneSelection {
-  const candidates = volumes.filter(
-    ({ services = [], external, replaced, hold }) =>
-      (all || replaced !== undefined) && services.length === 0 && !external && hold === undefined,
-  );
-  const isCurrentDataAtRisk = ({ nodes, removedNodes = [], hold, isMissing }: VolumeView): boolean =>
-    hold !== undefined ||
-    isMissing === true ||
-    (nodes.length + removedNodes.length > 0 && nodes.every((node) => downNodes.includes(node)));
-  const hasOldData = ({ name, oldOn }: VolumeView): boolean =>
-    oldOn !== undefined || candidates.some(({ replaced }) => replaced?.volume === name);
-  const remaining = volumes.filter((volume) => !candidates.includes(volume));
-  const kept = remaining.filter((volume) => isCurrentDataAtRisk(volume) && hasOldData(volume));
-  return {
-    unused: candidates.filter(({ replaced }) => !kept.some(({ name }) => name === replaced?.volume)),
-    withStaleData: remaining.filter((volume) => volume.oldOn !== undefined && !kept.includes(volume)),
-    kept,
-  };
-}
-
-function describeKeptData({ name, nodes, removedNodes = [], hold, isMissing }: VolumeView): string {
-  const prefix = `keeping the old data of ${name}`;
-  if (hold !== undefined) return `${prefix}: ${hold.reason}\n  ${hold.hint}`;
-  const location = [...nodes, ...removedNodes].join(", ");
-  const cause = isMissing === true ? `is gone from ${location}` : `is on ${location}, which does not answer`;
-  return `${prefix}: its current data ${cause}, so the old data may be all that is left\n  to use an old copy: davit volume use ${name} --node NODE`;
-}
+type PruneFlags = Omit<RmFlags, "keepData"> & { readonly all: boolean; readonly force: boolean; readonly yes: boolean };
 
 /** davit volume prune */
 const volumePrune = buildCommand<PruneFlags, [], CliContext>({
@@ -234,41 +199,26 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
   parameters: {
     flags: {
       all: { kind: "boolean", brief: "also delete volumes that no service uses", default: false },
+      force: {
+        kind: "boolean",
+        brief: "also delete old data of volumes that were emptied or forgotten, which may be its last copy",
+        default: false,
+      },
       yes: { kind: "boolean", brief: "do not ask", default: false },
       detach: WAIT_FLAGS.detach,
       timeout: WAIT_FLAGS.timeout,
     },
     aliases: { a: "all", y: "yes" },
   },
-  async func({ all, yes, detach, timeout }) {
+  async func({ all, force, yes, detach, timeout }) {
     const client = await this.client();
-    const volumes = await client("GET /v1/volumes");
-    const nodeViews = await client("GET /v1/nodes");
-    const downNodes = nodeViews.filter(({ presence }) => presence !== "ready").map(({ name }) => name);
-    const { unused, withStaleData, kept } = selectForPrune(volumes, all, downNodes);
-    for (const volume of kept) printInfo(this, describeKeptData(volume));
-    if (unused.length + withStaleData.length === 0) return printResult(this, "there is nothing to delete");
+    const [volumes, nodes] = [await client("GET /v1/volumes"), await client("GET /v1/nodes")];
     const sizes = await listIfSupported(client("GET /v1/volume-sizes"));
-    const isDownOrRemoved = (node: string): boolean =>
-      downNodes.includes(node) || !nodeViews.some(({ name }) => name === node);
-    for (const { name, nodes } of withStaleData)
-      if (nodes.length === 0)
-        printInfo(this, `warning: ${name} has no current data, so its old data may be all that is left`);
-    for (const { name, oldOn = [], lastUsed } of withStaleData)
-      for (const node of oldOn) {
-        const note = isDownOrRemoved(node)
-          ? " (the node is down; the copy may have writes that no other node has)"
-          : "";
-        const size = withNote(renderSize(sizes, name, node), renderLastUse(lastUsed, node, this.nowMs()));
-        printResult(this, `old copy of ${name} on ${node}: ${size}${note}`);
-      }
-    for (const { name, nodes, removedNodes = [], replaced } of unused) {
-      const locations = [...nodes, ...removedNodes].map((node) => `${renderSize(sizes, name, node)} on ${node}`);
-      printResult(
-        this,
-        `volume ${name}: ${withNote(locations.join(", ") || "no data", replaced && `replaced ${formatAge(replaced.at, this.nowMs())} ago`)}`,
-      );
-    }
+    const facts = { volumes, sizes, nodes, nowMs: this.nowMs() };
+    const { unused, withStaleData, notes } = selectForPrune(facts, { all, force });
+    for (const note of notes) printInfo(this, note);
+    if (unused.length + withStaleData.length === 0) return printResult(this, "there is nothing to delete");
+    printPruneList(this, facts, { unused, withStaleData });
     if (
       !yes &&
       !(await askConfirmation(this, "Delete this data?", "review the list, then run the command again with --yes"))
@@ -280,6 +230,29 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
     if (!detach) await waitForDeletions(this, ({ volume }) => names.has(volume), timeout);
   },
 });
+
+function printPruneList(
+  context: CliContext,
+  facts: PruneFacts,
+  { unused, withStaleData }: Omit<PruneSelection, "notes">,
+): void {
+  const { sizes, nowMs } = facts;
+  for (const { name, oldOn = [], lastUsed } of withStaleData)
+    for (const node of oldOn) {
+      const note = isReady(facts, node) ? "" : " (the node is down; the copy may have writes that no other node has)";
+      const size = withNote(renderSize(sizes, name, node), renderLastUse(lastUsed, node, nowMs));
+      printResult(context, `old copy of ${name} on ${node}: ${size}${note}${sizeWarning(facts, name, name, node)}`);
+    }
+  for (const { name, nodes, removedNodes = [], replaced } of unused) {
+    const locations = [...nodes, ...removedNodes].map((node) => `${renderSize(sizes, name, node)} on ${node}`);
+    const size = withNote(
+      locations.join(", ") || "no data",
+      replaced && `replaced ${formatAge(replaced.at, nowMs)} ago`,
+    );
+    const warning = replaced === undefined ? "" : sizeWarning(facts, replaced.volume, name, nodes[0]);
+    printResult(context, `volume ${name}: ${size}${warning}`);
+  }
+}
 
 /**
  * davit volume forget VOLUME: abandons the volume's data on its current node, so that its services can start on another
@@ -307,20 +280,26 @@ const volumeForget = buildCommand<{ readonly node?: string }, [string], CliConte
     const client = await this.client();
     const before = await client("GET /v1/volumes/{ref}", { ref });
     const deletions = await listIfSupported(client("GET /v1/volume-deletions"));
-    const { name, nodes } = await client("POST /v1/volumes/{ref}/forget", {
-      ref,
-      body: node === undefined ? {} : { node },
-    });
-    if (before.copy?.at !== undefined && before.copy.node !== node)
+    const volume = await client("POST /v1/volumes/{ref}/forget", { ref, body: node === undefined ? {} : { node } });
+    const { name, nodes } = volume;
+    const replacedOn = node === undefined ? volume.transfer?.to : undefined;
+    if (before.copy?.at !== undefined && before.copy.node !== (node ?? replacedOn))
       printInfo(
         this,
         `${name} has a second copy on ${before.copy.node}, ${formatAge(before.copy.at, this.nowMs())} old, which davit keeps. To use it instead: davit volume use ${name} --node ${before.copy.node}`,
       );
+    if (replacedOn !== undefined) {
+      printInfo(
+        this,
+        `every suitable node has a copy of ${name}, so an empty volume takes the place of the copy on ${replacedOn}. davit keeps that copy, and davit volume use brings it back`,
+      );
+      return void (await waitForTransfer(this, volume, { detach: false }));
+    }
     for (const target of nodes) warnIfNoKnownData(this, before, deletions, target);
     printResult(
       this,
       node === undefined
-        ? `the services of ${name} start with an empty volume, once a node without an old copy can run them; the old data stays on its node`
+        ? `the services of ${name} start with an empty volume, once a node can run them; the old data stays on its node`
         : `${name} is used on ${node} from now on`,
     );
   },

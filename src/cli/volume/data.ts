@@ -3,7 +3,8 @@
 
 import { buildCommand } from "@stricli/core";
 import type { VolumeView } from "../../contract/volumes.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { validateTarStream } from "../../core/protocol/tar-validation.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
 import { isDetached, waitForChange } from "../poll.ts";
 import { nodeNames, oneRef, volumeNames } from "../refs.ts";
@@ -112,7 +113,7 @@ export const volumeImport = buildCommand<
     const { decompressed } = await import("../../images/streams.ts");
     const query = {
       allowEmpty,
-      ...(deletePrevious ? { deletePrevious } : {}),
+      ...(deletePrevious ? { deletePrevious, size: await checkArchiveFile(this, ref) } : {}),
       ...(node === undefined ? {} : { node }),
     };
     const volume = await client.importVolume(ref, query, decompressed(pipeIn()));
@@ -120,6 +121,32 @@ export const volumeImport = buildCommand<
     await waitForTransfer(this, volume, waitFlags);
   },
 });
+
+/**
+ * Reads the whole archive before the upload, so that no data is deleted for one that is damaged or cannot fit. Returns
+ * the disk space that its files need.
+ */
+async function checkArchiveFile(context: CliContext, ref: string): Promise<number> {
+  const file = context.openStdinFile();
+  if (file === undefined)
+    throw new DavitError("invalid_input", `cannot import ${ref}: --delete-previous does not accept a pipe`, {
+      hint: `davit checks the whole archive before it deletes data. Save it as a file, then run davit volume import ${ref} --delete-previous < FILE`,
+    });
+  const { decompressed } = await import("../../images/streams.ts");
+  let neededBytes = 0;
+  const chunks = validateTarStream(
+    `cannot import ${ref}`,
+    decompressed(file),
+    (_contents, diskBytes) => (neededBytes = diskBytes),
+  );
+  try {
+    while ((await chunks.next()).done !== true);
+  } catch (cause) {
+    if (cause instanceof DavitError) throw cause;
+    throw new DavitError("invalid_input", `cannot read the archive: ${reasonOf(cause)}`, { cause });
+  }
+  return neededBytes;
+}
 
 function printImportSummary(context: CliContext, { name, imported }: VolumeView): void {
   if (imported === undefined) return;

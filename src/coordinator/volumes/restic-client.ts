@@ -24,8 +24,12 @@ import { cleanSecrets, uncleanedPassword } from "./restic-secrets.ts";
  */
 const MAX_MEASUREMENTS = 12;
 
-/** `keep` is the retention policy. If it is empty, all snapshots are kept. */
-type BackupRequest = Omit<SnapshotRequest, "volume"> & { readonly keep: Retention };
+type BackupRequest = Omit<SnapshotRequest, "volume"> & {
+  /** The retention policy. If it is empty, all snapshots are kept. */
+  readonly keep: Retention;
+  /** If the new snapshot is smaller than this, all snapshots are kept. */
+  readonly minBytesForRetention: number;
+};
 
 export type BackupOutcome = Omit<SnapshotResult, "readFailure"> & {
   /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
@@ -132,7 +136,10 @@ function repositoryWithLockRetry(client: RepositoryClient, target: BackupTarget,
   return { target, run, notes };
 }
 
-async function backUp(repository: Repository, { keep, ...request }: BackupRequest): Promise<BackupOutcome> {
+async function backUp(
+  repository: Repository,
+  { keep, minBytesForRetention, ...request }: BackupRequest,
+): Promise<BackupOutcome> {
   const { name, node } = repository.target;
   const { readFailure, ...result } = await repository.run("createSnapshot", { ...request, volume: name });
   const { snapshot } = result;
@@ -148,7 +155,8 @@ async function backUp(repository: Repository, { keep, ...request }: BackupReques
     const failure = `cannot read these files on ${node.name}: ${readFailure}. Repair or delete them; no old backup was removed`;
     throw new DavitError("unavailable", `${failure}${markingError}`);
   }
-  const { warnings, untaggedSnapshotIds } = await removeOldBackups(repository, snapshot, keep);
+  const retention = result.bytes < minBytesForRetention ? {} : keep;
+  const { warnings, untaggedSnapshotIds } = await removeOldBackups(repository, snapshot, retention);
   return {
     ...result,
     untaggedSnapshotIds,

@@ -40,7 +40,7 @@ import {
   recordWaitReason,
   recordVerification,
 } from "../../core/commands/volumes/volume-backups.ts";
-import { failedSpanOf } from "../../core/facts/volume-backups.ts";
+import { failedSpanOf, minBytesForRetention, shrinkingWarning } from "../../core/facts/volume-backups.ts";
 import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, VolumeId } from "../../core/model/ids.ts";
 import type { Volume } from "../../core/model/records.ts";
@@ -221,21 +221,30 @@ export class VolumeBackupController extends Controller {
       const value = newPassword(PASSWORD_SECRET);
       await queue.commit((state) => ensureDefaultPassword(state, value, commandContext()));
     }
-    const { usedSettings: used, lastBackup } = backupOf(queue.state, volume.id);
+    const record = { ...backupOf(queue.state, volume.id), run };
+    const { usedSettings: used, lastBackup } = record;
     const targetBeforeClaim = this.#targetOf(readiness);
     const { repositoryText } = targetBeforeClaim;
     if (used?.repository !== repositoryText) await restic.create(targetBeforeClaim, [...queue.state.node.values()]);
     const existingBytes = await this.#claimRepository(volume, targetBeforeClaim);
+    const keep = { ...volume.backup?.keep };
+    const minBytes = existingBytes === 0 || Object.keys(keep).length === 0 ? 0 : minBytesForRetention(record);
     const outcome = await restic.backUp(this.#targetOf(readiness), {
       hooks: backupHooksOf(queue.state, volume),
-      keep: { ...volume.backup?.keep },
+      keep,
+      minBytesForRetention: minBytes,
       refuseIfEmpty: run.isForced !== true && (existingBytes ?? lastBackup?.bytes ?? 0) > 0,
     });
     const summary = `${formatMebibytes(outcome.addedBytes)} of ${formatMebibytes(outcome.bytes)} were new`;
     const description = [summary, ...outcome.notes].join("; ");
     const usedSettings = repositoryAccess(repositoryText, volume);
     const finished = { id: volume.id, runId: run.id, nowMs: clock.nowMs() };
-    await queue.commit(recordBackup({ ...finished, ...outcome, usedSettings, description }));
+    const beforeShrinking = outcome.bytes < minBytes ? (record.beforeShrinking ?? lastBackup) : undefined;
+    const warnings = [
+      ...outcome.warnings,
+      ...(beforeShrinking ? [shrinkingWarning(volume.name, beforeShrinking)] : []),
+    ];
+    await queue.commit(recordBackup({ ...finished, ...outcome, usedSettings, description, warnings, beforeShrinking }));
   }
 
   /**

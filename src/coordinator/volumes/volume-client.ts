@@ -6,7 +6,7 @@ import type { Node, Volume } from "../../core/model/records.ts";
 import { parseStagingName, stagingName } from "../../core/model/staging-volume.ts";
 import { withholdEndUntilSuccess } from "../../core/protocol/tar-validation.ts";
 import type { VolumeRequest } from "../../core/protocol/volume-operations.ts";
-import type { CopyNames, ImportedArchive } from "../../core/protocol/volume-transfer-calls.ts";
+import type { CopyNames, DeletePrevious, ImportedArchive } from "../../core/protocol/volume-transfer-calls.ts";
 import { listVolumes, volumeSizes } from "../../ssh/volumes/host-volumes.ts";
 import type { HostStream } from "../agent-client/host-stream.ts";
 import { finish } from "../agent-client/volume-operations.ts";
@@ -25,14 +25,14 @@ export type VolumeClient = {
   readonly read: (node: Node, volume: Volume) => AsyncGenerator<Uint8Array, void>;
   /**
    * Unpacks an archive into a temporary staging volume, which is deleted on failure. Resolves once all data is on disk.
-   * With `mayDeletePrevious`, the volume's current files are deleted if the disk cannot hold both the old and the new
+   * With `deletePrevious`, the volume's current files are deleted if the disk cannot hold both the old and the new
    * data.
    */
   readonly receive: (
     node: Node,
     volume: Volume,
     archive: AsyncIterable<Uint8Array>,
-    mayDeletePrevious: boolean,
+    deletePrevious?: DeletePrevious,
   ) => Promise<ImportedArchive>;
   /**
    * Runs one copy pass: the first pass copies everything, and later passes copy only the changes. `isLast` means that
@@ -90,7 +90,7 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
       return names.filter((name) => !existing.has(name));
     },
     read: (node, { name }) => withholdEndUntilSuccess(operations.stream(node, "exportArchive", { volume: name })),
-    receive: async (node, volume, archive, mayDeletePrevious) => {
+    receive: async (node, volume, archive, deletePrevious) => {
       const names = namesOf(volume);
       if (uploads.has(names.staging))
         throw new DavitError("conflict", `cannot import ${volume.name}: another import of it is in progress`, {
@@ -98,7 +98,7 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
         });
       uploads.add(names.staging);
       try {
-        return await receive(input, node, { ...names, mayDeletePrevious }, archive);
+        return await receive(input, node, { ...names, deletePrevious }, archive);
       } finally {
         uploads.delete(names.staging);
       }
@@ -136,7 +136,7 @@ async function receive(
     if (!progress.isPreviousDataDeleted) throw cause;
     const code = cause instanceof DavitError ? cause.code : "unavailable";
     throw new DavitError(code, `${reasonOf(cause)}. ${PREVIOUS_DATA_DELETED}`, {
-      hint: "remove the cause and import again, before you start the volume's services. To get the old data back, see davit volume ls: switch to a second copy with davit volume use, or restore a backup with davit volume restore",
+      hint: "remove the cause and import again. davit status shows how to get the old data back from a second copy or a backup",
       cause,
     });
   }

@@ -1,7 +1,7 @@
 // Derives facts from the failures of a volume's backups: which snapshots are incomplete, whether the repository is
 // damaged, and which failures still need attention. Pure.
 
-import type { FailedBackups, TimeSpan, VolumeBackup } from "../model/volume-backup.ts";
+import type { FailedBackups, SnapshotSize, TimeSpan, VolumeBackup } from "../model/volume-backup.ts";
 
 /** Tolerance for comparing timestamps: snapshots use their node's clock, while failures use the coordinator's clock. */
 const CLOCK_TOLERANCE_MS = 60_000;
@@ -94,6 +94,19 @@ export function isSameSnapshot(a: string, b: string): boolean {
 
 export function emptyVolumeRefusal(volume: string): string {
   return `the volume is empty, but its last backup is not, and empty backups could push that backup out of the repository. To get the data back, first look in davit volume ls: a second copy is kept as ${volume}.replaced-ID, may be newer than the backup, and can be brought back with 'davit volume use'. Otherwise: davit volume restore ${volume}. To back up the empty volume: davit volume backup ${volume} --force`;
+}
+
+/**
+ * Returns the size below which a new backup must not remove old ones. A volume that was emptied and then written again
+ * would otherwise push out the backups that have its data.
+ */
+export function minBytesForRetention({ run, lastBackup, beforeShrinking }: VolumeBackup): number {
+  if (run?.isForced === true) return 0;
+  return beforeShrinking === undefined ? (lastBackup?.bytes ?? 0) / 2 : Infinity;
+}
+
+export function shrinkingWarning(volume: string, { snapshot }: SnapshotSize): string {
+  return `old backups are not removed, because the volume lost more than half of its data after backup ${snapshot}. If data is missing, look for a newer copy in davit volume ls, or run davit volume restore ${volume} --snapshot ${snapshot}. If the data is right, run davit volume backup ${volume} --force`;
 }
 
 /** True for the error of a backup that was refused because the volume is new or empty. */

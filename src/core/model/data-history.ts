@@ -39,6 +39,13 @@ export type DataHistory = {
   readonly usedAtMs?: number;
   /** For stale data: the generation that took its place, and the name of that generation's node. */
   readonly supersededBy?: { readonly lineage: Lineage; readonly node?: string };
+  /**
+   * Set before `--delete-previous` deletes the data to make space. If the import or restore then fails, the data counts
+   * as missing, whichever files are left.
+   */
+  readonly isDeleted?: true;
+  /** Set on a replica that was kept because the next copy lacked most of its data: the size of its files. */
+  readonly keptBytes?: number;
 };
 
 /** Returns the lineage of a new generation that supersedes all of the given ones. */

@@ -441,6 +441,8 @@ export type Volume = VolumeSpec & {
    * the data came from.
    */
   readonly originalName?: string;
+  /** Set if that old data is a second copy which was kept because the original volume had lost most of its data. */
+  readonly isKeptCopy?: true;
   /** Set if the volume belongs to a preview (a stack deployed with --expires): the time at which it is deleted. */
   readonly expiresAtMs?: WallMs;
   /**

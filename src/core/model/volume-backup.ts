@@ -81,6 +81,9 @@ export type FailedBackups = {
   readonly untaggedSnapshotIds: readonly string[];
 };
 
+/** A complete snapshot, and the total size of its files. */
+export type SnapshotSize = { readonly snapshot: string; readonly bytes: number };
+
 /** The backup state of one volume. Key: the volume's id. */
 export type VolumeBackup = {
   readonly id: VolumeId;
@@ -108,6 +111,11 @@ export type VolumeBackup = {
     readonly bytes: number;
     readonly warnings?: readonly string[];
   };
+  /**
+   * The last backup before the volume lost most of its data. While it is set, the retention policy removes nothing. A
+   * forced backup clears it.
+   */
+  readonly beforeShrinking?: SnapshotSize;
   /**
    * The period in which backups have failed since `lastBackup`: from the start of the first failed attempt to the end
    * of the last.

@@ -36,6 +36,11 @@ export type VolumePin = {
   readonly staleUsedAtMs?: Readonly<Record<string, number>>;
   /** Set if the volume no longer exists on the node where it was created. */
   readonly isMissing?: true;
+  /**
+   * Set if a user has let the volume start empty, so that its stale data is all that is left of the earlier contents.
+   * Cleared when other data takes the volume's place, or when the stale data is deleted.
+   */
+  readonly isForgotten?: true;
   /** Set while davit cannot tell which copy is the newest. */
   readonly conflict?: DataConflict;
   /**

@@ -18,6 +18,8 @@ export type VolumeTransfer = {
    * the volume that holds the old data. That volume is on the node `to`.
    */
   readonly sourceVolume?: string;
+  /** Set if the transfer puts an empty volume in the place of an old copy, for `davit volume forget`. */
+  readonly isEmpty?: true;
   readonly startedAtMs: number;
   /**
    * Set while the volumes are locked: no task may use them until the data is in place. Before that, their services keep

@@ -14,6 +14,9 @@ import {
 import { type AgeOf, recoveryAdvice } from "./data-advice.ts";
 import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
+/** How long a kept second copy is reported. Afterwards only `davit volume ls` lists it. */
+export const KEPT_COPY_WARNING_MS = 86_400_000;
+
 const OPERATION_NOUNS = { backup: "backup", verify: "trial restore", restore: "restore" } as const;
 
 export function volumeProblems(volume: VolumeView, ageMsOf: AgeOf): readonly ClusterProblem[] {
@@ -22,6 +25,7 @@ export function volumeProblems(volume: VolumeView, ageMsOf: AgeOf): readonly Clu
     holdProblem(volume),
     missingDataProblem(volume, ageMsOf),
     removedNodeProblem(volume, ageMsOf),
+    keptCopyProblem(volume, ageMsOf),
     unplacedReplicaProblem(volume),
     moveProblem(volume),
     replicaProblem(volume),
@@ -74,8 +78,20 @@ function missingDataProblem(volume: VolumeView, ageMsOf: AgeOf): ProblemDetails 
     kind: "volume_data_missing",
     severity: "error",
     summary: `is gone from ${node}`,
-    reason: "it was deleted outside davit, for example with docker volume prune",
+    reason:
+      "it was deleted outside davit, for example with docker volume prune, or by an import or a restore with --delete-previous that has not finished",
     remedy: `To go on, ${recoveryAdvice(volume, ageMsOf, node)}.`,
+  };
+}
+
+function keptCopyProblem({ name, replaced }: VolumeView, ageMsOf: AgeOf): ProblemDetails | undefined {
+  if (replaced?.isKeptCopy !== true || ageMsOf(replaced.at) >= KEPT_COPY_WARNING_MS) return undefined;
+  return {
+    kind: "volume_copy_kept",
+    severity: "warning",
+    summary: `has data that ${replaced.volume} no longer has`,
+    reason: `most of the data of ${replaced.volume} was deleted or rewritten, so davit has kept its earlier second copy`,
+    remedy: `To get that data back, run davit volume use ${name}. If it is not needed, run davit volume rm ${name}.`,
   };
 }
 
@@ -150,9 +166,9 @@ function backupSettingsProblems({ name, backup }: VolumeView): readonly ProblemD
   if (obstacles !== undefined)
     return [{ ...common, kind: "volume_backup_blocked", summary: "cannot be backed up", reason: obstacles.join("; ") }];
   if (warnings === undefined) return [];
-  return [
-    { ...common, kind: "volume_backup_degraded", summary: "was backed up with a warning", reason: warnings.join("; ") },
-  ];
+  const reason = warnings.join("; ");
+  const remedy = isBackupRefusal(reason) ? "Run one of these commands." : common.remedy;
+  return [{ ...common, kind: "volume_backup_degraded", summary: "was backed up with a warning", reason, remedy }];
 }
 
 function backupProblems({ name, backup }: VolumeView): readonly ProblemDetails[] {

@@ -5,6 +5,8 @@
 import { DavitError } from "../model/errors.ts";
 
 const BLOCK_BYTES = 512;
+/** The unit in which common file systems allocate space. */
+const DISK_BLOCK_BYTES = 4_096;
 /**
  * The maximum size of a metadata entry (long names, ACLs, extended attributes), which is read into memory. Real entries
  * are a few kilobytes.
@@ -35,12 +37,12 @@ export type ArchiveContents = {
 /**
  * Passes an archive through unchanged. Throws `invalid_input` if it is not a tar archive, or is corrupt or truncated.
  * `action` starts the error message, for example "import shop_data". `onEnd` is called before the last chunk is passed
- * on, and may throw to reject the archive.
+ * on, and may throw to reject the archive. Its `diskBytes` estimates the disk space that the unpacked entries need.
  */
 export async function* validateTarStream(
   action: string,
   chunks: AsyncIterable<Uint8Array>,
-  onEnd: (contents: ArchiveContents) => void = () => undefined,
+  onEnd: (contents: ArchiveContents, diskBytes: number) => void = () => undefined,
 ): AsyncGenerator<Uint8Array> {
   const reader = readEntries(action);
   let step = reader.next();
@@ -56,7 +58,7 @@ export async function* validateTarStream(
       if (readBytes < step.value.bytes) break;
       step = reader.next(Buffer.concat(buffered));
       [buffered, readBytes, isFirstBlock] = [[], 0, false];
-      if (step.done === true) onEnd(step.value);
+      if (step.done === true) onEnd(...step.value);
     }
     yield chunk;
   }
@@ -78,8 +80,8 @@ const NEXT_BLOCK = { bytes: BLOCK_BYTES, needsData: true };
 /** The values that metadata entries override for the next entry. */
 type Overrides = { readonly path?: string; readonly size?: number };
 
-function* readEntries(action: string): TarParser<ArchiveContents> {
-  let files = 0;
+function* readEntries(action: string): TarParser<[contents: ArchiveContents, diskBytes: number]> {
+  let [files, diskBytes] = [0, 0];
   /**
    * The first segment of each entry's path, or "" for top-level files. Two different values are enough to rule out a
    * common folder.
@@ -103,6 +105,7 @@ function* readEntries(action: string): TarParser<ArchiveContents> {
     const path = overrides.path ?? parsePath(header);
     const isFolder = type === "5" || type === "D" || path.endsWith("/");
     if (!isFolder) files++;
+    diskBytes += isFolder ? DISK_BLOCK_BYTES : Math.ceil(size / DISK_BLOCK_BYTES) * DISK_BLOCK_BYTES;
     const [first = "", ...rest] = path.split("/").filter((part) => part !== "" && part !== ".");
     if (folders.size < 2) folders.add(isFolder || rest.length > 0 ? first : "");
     overrides = {};
@@ -113,7 +116,7 @@ function* readEntries(action: string): TarParser<ArchiveContents> {
   }
   if (!isZeroBlock(yield NEXT_BLOCK)) throw corruptArchiveError(action);
   const [leadingFolder = ""] = folders;
-  return folders.size === 1 && leadingFolder !== "" ? { files, leadingFolder } : { files };
+  return [folders.size === 1 && leadingFolder !== "" ? { files, leadingFolder } : { files }, diskBytes];
 }
 
 function parseOverrides(type: string, data: Buffer): Overrides {

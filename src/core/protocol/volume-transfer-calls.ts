@@ -60,6 +60,9 @@ export type SendStep =
  */
 export type Pause = { readonly containerIds: readonly string[]; readonly timer: string };
 
+/** Allows an import to delete the volume's data. `neededBytes` is the disk space that the archive's files need. */
+export type DeletePrevious = { readonly neededBytes: number };
+
 export type ImportedArchive = { readonly replacedFiles: number; readonly isPreviousDataDeleted: boolean };
 
 /** Operations that lack space reject with the code `conflict` and the kind `no_space`. */
@@ -100,9 +103,12 @@ export type TransferOperations = {
   /** Outputs the volume's files as a tar archive. */
   exportArchive: { request: { readonly volume: string }; result: null };
   /**
-   * Unpacks the input into a new staging volume. With `mayDeletePrevious`, it deletes the volume's current files if the
-   * disk has no space for both the current and the new files. It outputs one byte before deleting them, so that the
+   * Unpacks the input into a new staging volume. With `deletePrevious`, it deletes the volume's current files if the
+   * disk has space for the new files, but not for both. It outputs one byte before deleting them, so that the
    * user learns of the deletion even if the upload breaks.
    */
-  importArchive: { request: CopyNames & { readonly mayDeletePrevious: boolean }; result: ImportedArchive };
+  importArchive: {
+    request: CopyNames & { readonly deletePrevious?: DeletePrevious | undefined };
+    result: ImportedArchive;
+  };
 };

@@ -36,8 +36,8 @@ export function inventoryKeys(state: State): ReadonlyMap<NodeId, string> {
   const add = (nodeIds: readonly (NodeId | undefined)[], ...values: readonly unknown[]): void => {
     for (const nodeId of nodeIds) if (nodeId !== undefined) parts.get(nodeId)?.push(JSON.stringify(values));
   };
-  for (const { id, nodeIds, createdOnNodeIds = [], staleNodeIds = [], lineage } of state.volumePin.values())
-    add([...nodeIds, ...staleNodeIds], id, nodeIds, createdOnNodeIds, lineage?.generation);
+  for (const { id, nodeIds, createdOnNodeIds = [], staleNodeIds = [], lineage, isMissing } of state.volumePin.values())
+    add([...nodeIds, ...staleNodeIds], id, nodeIds, createdOnNodeIds, lineage?.generation, isMissing);
   for (const { id, nodeId, snapshotAtMs, stagedAtMs } of state.volumeReplica.values())
     add([nodeId], id, snapshotAtMs, stagedAtMs);
   for (const { id, from, to } of state.volumeTransfer.values()) add([from, to], id);

@@ -74,10 +74,20 @@ export function recordReplacedVolumes({ state, inventories, changeSet, nowMs, ne
     for (const stored of inventory?.values() ?? []) {
       const { name, history } = stored;
       const hasRecord = volumesByName.has(name) || recordedNames.has(name) || state.volumeDeletion.has(name);
-      if (history === undefined || !isReplacedData(stored) || hasRecord) continue;
+      if (history === undefined || !isReplacedData(stored)) continue;
+      const isKeptCopy = history.keptBytes !== undefined;
+      const record = volumesByName.get(name);
+      // A move onto the node of the second copy has created the record, without knowing why the copy was kept.
+      if (isKeptCopy && record?.originalName !== undefined && record.isKeptCopy !== true)
+        changeSet.replace("volume", record, { ...record, isKeptCopy });
+      if (hasRecord) continue;
       recordedNames.add(name);
       const original = volumesByName.get(history.volume) ?? { name: history.volume };
-      recordReplacedData(changeSet, original, { id: newId(), name, nodeId, atMs: nowMs });
+      const id = newId<"volume">();
+      recordReplacedData(changeSet, original, { id, name, nodeId, atMs: nowMs, isKeptCopy });
+      if (!isKeptCopy) continue;
+      const message = `most of the data of volume ${original.name} was deleted or rewritten, so its earlier second copy stays as volume ${name} on ${nodeName(state, nodeId)}`;
+      changeSet.event({ type: "volume.copy_kept", subject: { kind: "volume", id, name }, message });
     }
   }
 }

@@ -11,6 +11,9 @@ import { validateTarStream } from "../../../src/core/protocol/tar-validation.ts"
 import type { VolumeUser } from "../../../src/ports/engine-volumes.ts";
 import { isHarmless } from "../../../workers/agent/volumes/transfer/file-errors.ts";
 import { tarOf } from "../../tar-archive.ts";
+import { type Lineage, nextLineage } from "../../../src/core/model/data-history.ts";
+import { createVolumeDisk } from "../../../workers/agent/volumes/store/volume-disk.ts";
+import { VolumeStore } from "../../../workers/agent/volumes/store/volume-store.ts";
 import { LocalNode, localTransports } from "./local-node.ts";
 
 const [from, to] = [new LocalNode("n1"), new LocalNode("n2")];
@@ -246,7 +249,7 @@ describe("an export", () => {
     write("truncate -s 50M sparse");
     const archive = Buffer.concat(await Array.fromAsync(volumes.read(from.node, VOLUME)));
     expect([archive.length < 1_000_000, archive.includes("user:33:r--")]).toEqual([true, true]);
-    await volumes.receive(to.node, VOLUME, validateTarStream("import", chunksOf(archive)), false);
+    await volumes.receive(to.node, VOLUME, validateTarStream("import", chunksOf(archive)));
     expect([contentsOf(to, INCOMING), to.sh(`stat -c %b ${INCOMING}/sparse`)]).toEqual([contentsOf(from, DATA), "0"]);
   });
 
@@ -287,7 +290,7 @@ describe("an import", () => {
     async (path, mode) => {
       write("chmod 2750 .");
       const archive = chunksOf(tarOf("chmod 711 .; touch file", path));
-      expect(await volumes.receive(from.node, VOLUME, archive, false)).toMatchObject({ replacedFiles: 2 });
+      expect(await volumes.receive(from.node, VOLUME, archive)).toMatchObject({ replacedFiles: 2 });
       expect(from.sh(`stat -c %a ${INCOMING}; ls ${INCOMING}`)).toBe(`${mode}\nfile`);
     },
   );
@@ -296,7 +299,12 @@ describe("an import", () => {
     mountDisk(to, "size=60m");
     to.sh(`mkdir -p ${DATA}; head -c 50M /dev/zero > ${DATA}/old; head -c 12M /dev/zero > new; tar -cf new.tar new`);
     const receive = (mayDelete: boolean): Promise<unknown> =>
-      volumes.receive(to.node, VOLUME, chunksOf(readFileSync(`${to.root}/new.tar`)), mayDelete);
+      volumes.receive(
+        to.node,
+        VOLUME,
+        chunksOf(readFileSync(`${to.root}/new.tar`)),
+        mayDelete ? { neededBytes: 13e6 } : undefined,
+      );
     await expect(receive(false)).rejects.toMatchObject({
       kind: "no_space",
       hint: expect.stringContaining("--delete-previous"),
@@ -312,8 +320,30 @@ describe("an import", () => {
   test("when a volume import fails after deleting the previous data, the error says that this data was deleted", async () => {
     mountDisk(to, "size=60m");
     to.sh(`mkdir -p ${DATA}; head -c 54M /dev/zero > ${DATA}/old; head -c 20M /dev/zero > new; tar -cf new.tar new`);
+    const ports = { volumes: to.volumes, disk: createVolumeDisk(), clock: { nowMs: () => 1 }, newId: () => "id" };
+    const store = new VolumeStore({ ...ports, clusterId: "c" });
+    const FIRST = nextLineage("g1");
+    const admit = (lineage: Lineage): Promise<unknown> =>
+      store.assignRole({ volume: "data", assignment: { role: "primary", lineage } });
+    await admit(FIRST);
     const cutOff = validateTarStream("import", chunksOf(readFileSync(`${to.root}/new.tar`).subarray(0, 16_000_000)));
-    await expect(volumes.receive(to.node, VOLUME, cutOff, true)).rejects.toThrow(/cut off.*the volume is empty/);
+    await expect(volumes.receive(to.node, VOLUME, cutOff, { neededBytes: 21e6 })).rejects.toThrow(
+      /cut off.*the volume is empty/,
+    );
+    expect(await store.list()).toEqual([]);
+    await expect(admit(FIRST)).rejects.toThrow("--delete-previous that has not finished");
+    await admit(nextLineage("g2", FIRST));
+    expect(await store.list()).toHaveLength(1);
+  });
+
+  test("a volume import deletes nothing for an archive that cannot fit even without the previous data", async () => {
+    mountDisk(to, "size=60m");
+    to.sh(`mkdir -p ${DATA}; head -c 54M /dev/zero > ${DATA}/old; head -c 20M /dev/zero > new; tar -cf new.tar new`);
+    const archive = chunksOf(readFileSync(`${to.root}/new.tar`));
+    await expect(volumes.receive(to.node, VOLUME, archive, { neededBytes: 70e6 })).rejects.toThrow(
+      "nothing was changed",
+    );
+    expect(to.sh(`ls ${DATA}`)).toBe("old");
   });
 });
 

@@ -9,7 +9,9 @@ import { type DataHistory, type Lineage, nextLineage } from "../../../src/core/m
 import type { ActivateRequest } from "../../../src/core/protocol/volume-store-calls.ts";
 import type { EngineVolume } from "../../../src/ports/engine-volumes.ts";
 import { createVolumeDisk } from "../../../workers/agent/volumes/store/volume-disk.ts";
+import { VolumeStore } from "../../../workers/agent/volumes/store/volume-store.ts";
 import { VolumeNode } from "../../fakes/volume-node.ts";
+import { LocalNode } from "./local-node.ts";
 
 const FIRST = nextLineage("g1");
 const SECOND = nextLineage("g2", FIRST);
@@ -56,10 +58,42 @@ test("a volume import that is killed after any step loses no data, and completes
 test("a volume replica can overwrite only an earlier replica of the same data", async () => {
   const node = newNode();
   await copy(node, ["a"]);
-  expect(await copy(node, ["b"])).toBeUndefined();
-  expect(node.allWrites).toEqual(["b"]);
-  expect(await copy(node, ["fresh"], { ...SOURCE, dataId: "recreated" })).toBe("data.replaced-op");
-  expect(node.allWrites.toSorted()).toEqual(["b", "fresh"]);
+  expect(await copy(node, ["a", "b"])).toBeUndefined();
+  expect(node.allWrites).toEqual(["a", "b"]);
+  expect(await copy(node, ["a", "b", "c"], { ...SOURCE, dataId: "recreated" })).toBe("data.replaced-op");
+  expect(node.writesOf("data.replaced-op")).toEqual(["a", "b"]);
+});
+
+test("a node keeps at most five earlier replicas of a volume that shrinks again and again, unless one is much larger", async () => {
+  const node = newNode();
+  for (let turn = 0; turn < 9; turn++) await copy(node, [`small ${turn}`]);
+  expect(node.entries.size).toBe(1 + 5);
+  await copy(node, ["a", "b", "c"]);
+  await copy(node, ["fresh"]);
+  expect(node.allWrites).toContain("c");
+});
+
+test.each([
+  ["a file is truncated", "echo 1 > log", true],
+  ["most files are deleted", "rm f1* f2*", true],
+  ["all files are deleted, and a larger one is written", "rm *; seq 9000 > other", true],
+  ["all files are created again", "for f in *; do cp $f new; touch -d 2001-01-01 new; mv new $f; done", true],
+  ["a file grows, and some are deleted", "seq 2000 > log; rm f1*", false],
+])("on a real disk, a node decides whether it keeps the earlier replica when %s", async (_, change, isKept) => {
+  const node = new LocalNode("n1");
+  onTestFinished(() => node.remove());
+  const input = { volumes: node.volumes, disk: createVolumeDisk(), clock: { nowMs: () => 1 }, newId: () => "id" };
+  const store = new VolumeStore({ ...input, clusterId: "c" });
+  const request = { ...IMPORT, content: { kind: "copy", source: SOURCE, copiedAtMs: 5 } } as const;
+  const stage = "mkdir -p volumes/staging/_data; cd volumes/staging/_data";
+  const contentsOf = (name: string): string => node.sh(`cd volumes/${name}/_data; stat -c '%n %h %Y' *; cat *`);
+  node.sh(`${stage}; seq 1000 > log; for n in $(seq 30); do echo $n > f$n; done; ln f30 link`);
+  await store.activate(request);
+  const before = contentsOf("data");
+  node.sh(`${stage}; cp -al ../../data/_data/. .; cp -p log new; mv new log; ${change}`);
+  expect(await store.activate(request)).toEqual(isKept ? { keptAs: "data.replaced-op" } : {});
+  node.sh("for f in volumes/data/_data/*; do echo later >> $f; done");
+  if (isKept) expect(contentsOf("data.replaced-op")).toBe(before);
 });
 
 test("syncing an empty volume does not delete a replica that still contains data", async () => {

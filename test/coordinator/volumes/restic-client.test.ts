@@ -25,7 +25,7 @@ const place: BackupTarget = {
   secrets: {},
 };
 const oldPlace = { ...place, hasOldAgent: true };
-const OPTIONS = { keep: { last: 1 }, hooks: { services: [] }, refuseIfEmpty: true };
+const OPTIONS = { keep: { last: 1 }, hooks: { services: [] }, refuseIfEmpty: true, minBytesForRetention: 0 };
 const DATA = "volumes/data/_data";
 
 /**
@@ -101,6 +101,11 @@ test.each([
     target,
   );
   expect(hasForgotten()).toBe(true);
+});
+
+test("a backup that is much smaller than the last one removes no old backup", async () => {
+  await restic.backUp(place, { ...OPTIONS, minBytesForRetention: 100 });
+  expect(hasForgotten()).toBe(false);
 });
 
 test("when restic reports an error without a reason for a file that still exists, the backup fails", async () => {

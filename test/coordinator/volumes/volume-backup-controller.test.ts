@@ -32,6 +32,8 @@ class Scenario {
   readonly repositories = new Set<string>();
   readonly snapshots: Snapshot[] = [];
   refusesEmpty = false;
+  volumeBytes = 5;
+  hasAppliedRetention = false;
   listingError = "unable to open config file";
   restoredFrom: BackupTarget | undefined;
   readonly #fates: CallOutcome[];
@@ -62,11 +64,18 @@ class Scenario {
         create: async ({ repository }) => {
           if (repository.kind === "directory") this.repositories.add(repository.path);
         },
-        backUp: async ({ secrets }, { refuseIfEmpty }) => {
+        backUp: async ({ secrets }, { refuseIfEmpty, minBytesForRetention }) => {
           this.snapshots.push({ id: `a${this.snapshots.length}`, atMs: this.clock.nowMs(), bytes: 5 });
           this.refusesEmpty = refuseIfEmpty;
+          this.hasAppliedRetention = this.volumeBytes >= minBytesForRetention;
           await call("backup", secrets);
-          return { snapshot: this.snapshots.at(-1)?.id ?? "", bytes: 5, addedBytes: 5, warnings: [], notes: [] };
+          return {
+            snapshot: this.snapshots.at(-1)?.id ?? "",
+            bytes: this.volumeBytes,
+            addedBytes: 5,
+            warnings: [],
+            notes: [],
+          };
         },
         restore: async (target) => {
           this.restoredFrom = target;
@@ -238,6 +247,20 @@ test("after `volume forget --node` on its own node, a volume is not backed up ov
   await story.backUp();
   story.shop.run(forgetData({ ref: "data", node: story.shop.dataNode, isConnected: () => true }));
   expect(await story.backUp()).toContain("the volume is new");
+});
+
+test("after a volume has lost most of its data, its backups remove no old ones until the user agrees", async () => {
+  const story = new Scenario([]);
+  const { volume } = story.shop.world.state;
+  for (const one of volume.values()) volume.set(one.id, { ...one, backup: { repository: "/mnt", keep: { last: 1 } } });
+  const backUp = async (bytes: number, options = {}): Promise<unknown> => {
+    story.volumeBytes = bytes;
+    await story.backUp(options);
+    return [story.hasAppliedRetention, story.record.lastBackup?.warnings?.join()];
+  };
+  for (const bytes of [100, 60]) expect(await backUp(bytes)).toEqual([true, undefined]);
+  for (const bytes of [5, 200]) expect(await backUp(bytes)).toEqual([false, expect.stringContaining("--snapshot a1")]);
+  for (const options of [{ force: true }, {}]) expect(await backUp(5, options)).toEqual([true, undefined]);
 });
 
 /** Sets the volume's repository as a deployment does, and returns the obstacles that are known a minute later. */

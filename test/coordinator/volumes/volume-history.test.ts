@@ -149,6 +149,18 @@ test("moving a volume to a node with an old copy keeps that copy, which can be b
   expect(() => cluster.view(replaced)).toThrow(replaced);
 });
 
+test("when a volume is emptied and at once written again, its earlier second copy is kept, reported, and can be brought back", async () => {
+  const cluster = await started(COPY);
+  cluster.disk("n1").writesOf("data")?.splice(0, Infinity, "fresh");
+  await cluster.wait(RENEWAL_TURN_MS);
+  const { subject } = cluster.context.events.find(({ type }) => type === "volume.copy_kept") ?? expect.fail("no event");
+  const kept = cluster.view(subject.name);
+  expect(volumeProblems(kept, () => 0)[0]?.remedy).toContain(`davit volume use ${kept.name}`);
+  expect(volumeProblems(kept, () => 2 * 86_400_000)).toEqual([]);
+  await cluster.use(kept.name, kept.nodes.join());
+  expect(await cluster.write("b")).toEqual(["a", "b"]);
+});
+
 /** Imports an empty archive, after which a backup is refused. Returns the name of the replaced data. */
 async function emptyAndRefuseBackup(cluster: HistoryCluster): Promise<string> {
   const id = asId<"volume">(cluster.view().id);

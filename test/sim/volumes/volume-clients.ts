@@ -104,7 +104,7 @@ export class SimVolumeClients implements VolumeClients {
 
   readonly restic: VolumeClients["restic"] = {
     create: ({ node }) => this.#call(node, undefined, () => undefined),
-    backUp: ({ node, name }, { keep, refuseIfEmpty }) =>
+    backUp: ({ node, name }, { keep, refuseIfEmpty, minBytesForRetention }) =>
       this.#call(node, `back up ${name}`, (disk) => {
         this.#checkReadable(node);
         const writes = dataOf(disk, name);
@@ -115,7 +115,8 @@ export class SimVolumeClients implements VolumeClients {
           writes,
         };
         const snapshots = [...this.#snapshotsOf(name), snapshot];
-        const forgotten = snapshots.splice(0, Math.max(0, snapshots.length - (keep["last"] ?? Infinity)));
+        const keptCount = writes.length < minBytesForRetention ? Infinity : (keep["last"] ?? Infinity);
+        const forgotten = snapshots.splice(0, Math.max(0, snapshots.length - keptCount));
         this.#model.snapshots.set(name, snapshots);
         for (const old of forgotten) this.#checks.snapshotForgotten(name, old, snapshot);
         return { snapshot: snapshot.id, bytes: writes.length, addedBytes: 0, warnings: [], notes: [] };

@@ -3,6 +3,8 @@
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { VolumeHost } from "./operation.ts";
 import { mustRunProgram } from "./program.ts";
+import { HistoryFiles } from "./store/history-files.ts";
+import { createVolumeDisk } from "./store/volume-disk.ts";
 import { activeUsersOf, dataPathOf } from "./transfer/volume-access.ts";
 
 /** Rejects with `conflict` if a container uses the volume. */
@@ -17,5 +19,15 @@ export async function checkUnused(host: VolumeHost, volume: string): Promise<voi
 /** Call `checkUnused` first. */
 export async function deletePreviousData(host: VolumeHost, volume: string): Promise<void> {
   const argv = ["find", await dataPathOf(host, volume), "-mindepth", "1", "-delete"];
+  await markAsDeleted(host, volume);
   await mustRunProgram("cannot delete the previous data", argv);
+}
+
+/** The node records the deletion itself, because the coordinator may be killed before it learns of it. */
+async function markAsDeleted({ volumes, clusterId }: VolumeHost, name: string): Promise<void> {
+  const files = new HistoryFiles(createVolumeDisk(), clusterId);
+  const volume = await volumes.inspect(name);
+  const data = volume && (await files.read(volume));
+  if (volume !== undefined && data?.history !== undefined)
+    await files.write(volume, { ...data, history: { ...data.history, isDeleted: true } });
 }

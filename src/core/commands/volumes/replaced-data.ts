@@ -19,13 +19,14 @@ export type ReplacedData = {
   readonly name: string;
   readonly nodeId: NodeId;
   readonly atMs: number;
+  readonly isKeptCopy?: boolean;
 };
 
 /** Creates the volume record for the replaced data, and records that this data is on the given node. */
 export function recordReplacedData(
   changeSet: ChangeSet,
   original: Pick<Volume, "name" | "stack">,
-  { id, name, nodeId, atMs }: ReplacedData,
+  { id, name, nodeId, atMs, isKeptCopy = false }: ReplacedData,
 ): void {
   changeSet.create("volume", {
     id,
@@ -36,6 +37,7 @@ export function recordReplacedData(
     labels: {},
     external: false,
     originalName: original.name,
+    ...(isKeptCopy ? { isKeptCopy } : {}),
     createdAtMs: atMs,
   });
   changeSet.change(putPin({ id, nodeIds: [nodeId], createdOnNodeIds: [nodeId] }));

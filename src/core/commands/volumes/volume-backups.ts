@@ -8,7 +8,13 @@ import { parseRepository, REPOSITORY_FORMS } from "../../model/backup-repository
 import { DavitError } from "../../model/errors.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
 import type { EventDraft, Volume } from "../../model/records.ts";
-import type { BackupRun, BackupOperation, BackupSource, VolumeBackup } from "../../model/volume-backup.ts";
+import type {
+  BackupRun,
+  BackupOperation,
+  BackupSource,
+  SnapshotSize,
+  VolumeBackup,
+} from "../../model/volume-backup.ts";
 import { applyChanges, copyState, type State, type World } from "../../model/world.ts";
 import { FOREIGN_SNAPSHOT_MESSAGE } from "../../protocol/backup-calls.ts";
 import { type Command, type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
@@ -16,6 +22,7 @@ import { ChangeSet } from "../change-set.ts";
 import { findByNameOrId } from "../resolve.ts";
 import { disownRepositories, ownsRepository } from "./backup-ownership.ts";
 import { unclaimedVolume } from "./backup-sources.ts";
+import { putPin } from "./node-data.ts";
 import { resolveDataSource, resolveImportTarget, importVolume } from "./volume-transfers.ts";
 import { forgetData } from "./volumes.ts";
 
@@ -245,6 +252,7 @@ export type CompletedBackup = FinishedRun & {
   readonly warnings?: readonly string[];
   /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
   readonly untaggedSnapshotIds?: readonly string[];
+  readonly beforeShrinking?: SnapshotSize | undefined;
 };
 
 /** Records a completed backup, even if another run was requested meanwhile. */
@@ -259,12 +267,14 @@ export function recordBackup(backup: CompletedBackup): Update {
     description,
     untaggedSnapshotIds = [],
     warnings = [],
+    beforeShrinking,
   } = backup;
   return (state) => {
     const {
       failedSpan: _span,
       untaggedSnapshotIds: _untagged,
       inheritedSnapshot: _inherited,
+      beforeShrinking: _beforeShrinking,
       repositoryCheck,
       ...rest
     } = withoutRun(backupOf(state, id), runId, "backup");
@@ -273,6 +283,7 @@ export function recordBackup(backup: CompletedBackup): Update {
     const record = {
       ...before,
       ...(repositoryCheck && { repositoryCheck: { key: repositoryCheck.key, atMs: nowMs } }),
+      ...(beforeShrinking && { beforeShrinking: { snapshot: beforeShrinking.snapshot, bytes: beforeShrinking.bytes } }),
       usedSettings,
       lastBackup: { atMs: nowMs, snapshot, bytes, ...(warnings.length === 0 ? {} : { warnings }) },
       ...(untaggedSnapshotIds.length === 0 ? {} : { untaggedSnapshotIds }),
@@ -359,6 +370,9 @@ export function recordEmptiedVolume(volume: Volume): Update {
   return (state) => {
     const changeSet = new ChangeSet();
     for (const change of disownRepositories(state, volume.id)) changeSet.change(change);
+    // The node's next inventory would show this too, but the user's next command may come earlier.
+    const pin = state.volumePin.get(volume.id);
+    if (pin?.createdOnNodeIds?.length === 1) changeSet.change(putPin({ ...pin, isMissing: true }));
     const message = `volume ${volume.name} is empty: an import with --delete-previous deleted its data, and then failed`;
     changeSet.event(volumeEvent(volume, "volume.emptied", message));
     return changeSet.finish(undefined);

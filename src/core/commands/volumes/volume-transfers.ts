@@ -260,7 +260,7 @@ export function resolveImportTarget(
 }
 
 /** Records that the upload is complete. The volume's services then stop until the data is in place. */
-export function importVolume(input: ImportInput): Command<Volume> {
+export function importVolume(input: ImportInput, fields: Pick<VolumeTransfer, "isEmpty"> = {}): Command<Volume> {
   return (state, { nowMs, newId }) => {
     const { volume, node } = resolveImportTarget(state, input);
     const changeSet = new ChangeSet();
@@ -270,6 +270,7 @@ export function importVolume(input: ImportInput): Command<Volume> {
       to: node.id,
       startedAtMs: nowMs,
       isLocked: true,
+      ...fields,
     };
     changeSet.change({ op: "put", kind: "volumeTransfer", record });
     changeSet.event(
@@ -426,11 +427,12 @@ function finishUndoingReplacement(state: State, changeSet: ChangeSet, volume: Vo
 }
 
 function importedPin(
-  { nodeIds, createdOnNodeIds = [], staleNodeIds = [], isMissing: _isMissing, ...pin }: VolumePin,
-  { id, to }: VolumeTransfer,
+  { nodeIds, createdOnNodeIds = [], staleNodeIds = [], isMissing: _isMissing, isForgotten, ...pin }: VolumePin,
+  { id, to, isEmpty }: VolumeTransfer,
 ): Change {
   return putPin({
     ...pin,
+    ...(isEmpty && isForgotten && { isForgotten }),
     nodeIds: [...new Set([...nodeIds, to])],
     createdOnNodeIds: [...new Set([...createdOnNodeIds, to])],
     staleNodeIds: staleNodeIds.filter((nodeId) => nodeId !== to),
@@ -443,7 +445,12 @@ function importedPin(
  * newest.
  */
 function movedPin(pin: VolumePin, from: NodeId, { id, to }: VolumeTransfer): Change {
-  return putPin({ ...repin({ ...pin, createdOnNodeIds: [from] }, to, id), createdOnNodeIds: [to] });
+  const { isForgotten } = pin;
+  return putPin({
+    ...repin({ ...pin, createdOnNodeIds: [from] }, to, id),
+    createdOnNodeIds: [to],
+    ...(isForgotten && { isForgotten }),
+  });
 }
 
 /** Cancels a transfer. `reason` is a phrase like "stays on n1, as you asked". */

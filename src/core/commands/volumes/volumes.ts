@@ -102,9 +102,12 @@ function removeSingleVolume(
 export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volume> {
   return (state, { nowMs }) => {
     const volume = findByNameOrId("volume", state.volume.values(), ref);
-    const pin = state.volumePin.get(volume.id);
+    const stored = state.volumePin.get(volume.id);
+    if (stored === undefined) return unchanged(volume);
+    const { isForgotten, ...withoutFlag } = stored;
+    const pin = onlyNodeId === undefined ? withoutFlag : stored;
     const staleNodeIds = staleDataNodesOf(state, volume).filter((nodeId) => nodeId === (onlyNodeId ?? nodeId));
-    if (pin === undefined || staleNodeIds.length === 0) return unchanged(volume);
+    if (staleNodeIds.length === 0) return { ...unchanged(volume), changes: isForgotten === true ? [putPin(pin)] : [] };
     checkStaleDataIsSafeToDelete(state, volume);
     const { changes, deletingNodeNames, outdatedNodeNames } = planDeletionOn(
       state,
@@ -255,7 +258,11 @@ export function switchData(
   const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
   // An external volume has data on its nodes even if no task has used it yet.
   const next = repin(volume.external ? { ...pin, createdOnNodeIds: pin.nodeIds } : pin, to, generation);
-  changeSet.change(putPin(exists && to !== undefined ? { ...next, createdOnNodeIds: [to] } : next));
+  const hasData = exists || (to !== undefined && pin.staleNodeIds?.includes(to) === true);
+  const forgotten = hasData ? {} : ({ isForgotten: true } as const);
+  changeSet.change(
+    putPin(exists && to !== undefined ? { ...next, createdOnNodeIds: [to] } : { ...next, ...forgotten }),
+  );
   const replica = volumeReplicaOf(state, volume.id);
   const keepsData =
     to !== undefined && pin.nodeIds.includes(to) && pin.isMissing !== true && pin.conflict === undefined;

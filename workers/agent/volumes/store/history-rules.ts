@@ -15,6 +15,17 @@ import {
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { ActivateRequest, AssignRoleRequest } from "../../../../src/core/protocol/volume-store-calls.ts";
 import type { VolumeData } from "./history-files.ts";
+import type { DataComparison } from "./volume-disk.ts";
+
+/**
+ * A program that initialises an emptied volume again creates files with the old names and similar sizes. So a copy also
+ * counts as a loss if it leaves less than this share of the files unchanged. That rule needs a minimum number of files,
+ * because many programs rewrite all of their few files in normal operation.
+ */
+const MIN_UNCHANGED_SHARE = 0.1;
+const MIN_FILES_FOR_REWRITE = 20;
+/** Limits the kept replicas of a volume that shrinks regularly, such as a queue. They would fill the disk otherwise. */
+const MAX_KEPT_REPLICAS = 5;
 
 /**
  * Returns the history after the coordinator has assigned a role, or the same object if nothing changes. Requests can
@@ -59,14 +70,25 @@ function primaryHistory(
   // mount it, and its history does not change.
   if (history.volume !== volume) return history;
   if (!mayUseData(history, assignedLineage)) throw supersededError(volume, history);
-  if (!isNewGeneration(history, assignedLineage)) return history;
-  const { supersededBy, ...rest } = history;
+  const { supersededBy, isDeleted = false, ...rest } = history;
+  if (!isNewGeneration(history, assignedLineage)) {
+    if (isDeleted) throw deletedError(volume);
+    return history;
+  }
   return {
     ...rest,
-    dataId: history.role === "stale" ? newId : history.dataId,
+    dataId: history.role === "stale" || isDeleted ? newId : history.dataId,
     lineage: nextLineage(assignedLineage.generation, assignedLineage, history.lineage, supersededBy?.lineage),
     role: "primary",
   };
+}
+
+function deletedError(volume: string): DavitError {
+  return new DavitError(
+    "conflict",
+    `the data of volume ${volume} on this node was deleted by an import or a restore with --delete-previous that has not finished`,
+    { hint: "davit status shows how to get the data back" },
+  );
 }
 
 function supersededError(volume: string, { role, supersededBy }: DataHistory): DavitError {
@@ -120,9 +142,25 @@ export function isDisposable(
   );
 }
 
+/**
+ * Whether a replica must be kept because the next copy lacks most of its data. `keptSizes` has the size of each replica
+ * of the volume that the node already keeps for this reason. Much smaller ones do not count towards the limit.
+ */
+export function mustKeepReplica(comparison: DataComparison, keptSizes: readonly number[]): boolean {
+  const { files, bytes, removedFiles, removedBytes, unchangedFiles } = comparison;
+  const isRewritten = files >= MIN_FILES_FOR_REWRITE && unchangedFiles < files * MIN_UNCHANGED_SHARE;
+  const losesMost = removedFiles > files / 2 || removedBytes > bytes / 2 || isRewritten;
+  return losesMost && keptSizes.filter((size) => size >= bytes / 2).length < MAX_KEPT_REPLICAS;
+}
+
 /** Returns the history of replaced data that is kept. */
 export function replacedHistory({ folder, history }: VolumeData, successor: DataHistory, newId: string): DataHistory {
   const { volume, lineage } = successor;
-  const previous = history ?? { volume, dataId: newId, lineage: nextLineage(newId), usedAtMs: folder.modifiedAtMs };
+  const { isDeleted: _isDeleted, ...previous }: Omit<DataHistory, "role"> = history ?? {
+    volume,
+    dataId: newId,
+    lineage: nextLineage(newId),
+    usedAtMs: folder.modifiedAtMs,
+  };
   return { ...previous, role: "stale", supersededBy: { lineage } };
 }

@@ -1,10 +1,10 @@
 // Provides the few file operations that the volume store needs. Docker keeps a volume's data in the folder `_data`, and
 // davit keeps its own files beside that folder, where containers cannot see them and `docker volume rm` deletes them.
 
-import { open, opendir, rename, rm, stat } from "node:fs/promises";
+import { open, rename, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { EngineVolume } from "../../../../src/ports/engine-volumes.ts";
-import { readIfExists, writeDurably } from "../../state/disk.ts";
+import { isEmptyFolder, readIfExists, writeDurably } from "../../state/disk.ts";
 
 /** The folder beside `_data` that holds an outdated replica until it is deleted. */
 const RETIRED_FOLDER = "davit-old";
@@ -16,6 +16,18 @@ export type DataFolder = {
   readonly modifiedAtMs: number;
 };
 
+/** The regular files of a volume's data, and what would become of them if other data replaced it. */
+export type DataComparison = {
+  readonly files: number;
+  readonly bytes: number;
+  /** The files whose path the other data lacks. */
+  readonly removedFiles: number;
+  /** The size of the removed files, plus the bytes by which the remaining files would shrink. */
+  readonly removedBytes: number;
+  /** The files that keep their size and modification time. */
+  readonly unchangedFiles: number;
+};
+
 /** Every change is atomic, and on disk when it resolves. */
 export interface VolumeDisk {
   /** Returns undefined if the volume has no data folder, which happens briefly while its data is being replaced. */
@@ -23,6 +35,9 @@ export interface VolumeDisk {
   /** Reads a file beside the data. Returns undefined if it does not exist. */
   readFile(volume: EngineVolume, name: string): Promise<string | undefined>;
   writeFile(volume: EngineVolume, name: string, text: string): Promise<void>;
+  compareData(previous: EngineVolume, next: EngineVolume): Promise<DataComparison>;
+  /** Ends all hard links between the data of the two volumes. It changes one file at a time, and no file's content. */
+  separateData(previous: EngineVolume, next: EngineVolume): Promise<void>;
   /** Moves the data folder to another volume, whose own data folder must be empty or absent. */
   moveData(from: EngineVolume, to: EngineVolume): Promise<void>;
   /** Renames the data folder to RETIRED_FOLDER, where `deleteRetiredData` deletes it later. */
@@ -35,8 +50,13 @@ export function createVolumeDisk(): VolumeDisk {
   const beside = ({ path }: EngineVolume, name: string): string => join(dirname(path), name);
   return {
     statData: ({ path }) => statFolder(path),
-    readFile: async (volume, name) => (await readIfExists(beside(volume, name)))?.toString("utf8"),
+    readFile: (volume, name) => readIfExists(beside(volume, name)),
     writeFile: (volume, name, text) => writeDurably(beside(volume, name), text),
+    // Loaded on demand, so that an idle agent stays small.
+    compareData: async (previous, next) =>
+      (await import("./compare-folders.ts")).compareFolders(previous.path, next.path),
+    separateData: async (previous, next) =>
+      (await import("./compare-folders.ts")).separateFolders(previous.path, next.path),
     moveData: (from, to) => renameDurably(from.path, to.path),
     retireData: (volume) => renameDurably(volume.path, beside(volume, RETIRED_FOLDER)),
     deleteRetiredData: (volume) => rm(beside(volume, RETIRED_FOLDER), { recursive: true, force: true }),
@@ -50,15 +70,6 @@ async function statFolder(path: string): Promise<DataFolder | undefined> {
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
     throw error;
-  }
-}
-
-async function isEmptyFolder(path: string): Promise<boolean> {
-  const folder = await opendir(path);
-  try {
-    return (await folder.read()) === null;
-  } finally {
-    await folder.close();
   }
 }
 

@@ -16,7 +16,14 @@ import {
 import type { Clock } from "../../../../src/ports/clock.ts";
 import type { EngineVolume, EngineVolumes } from "../../../../src/ports/engine-volumes.ts";
 import { HistoryFiles, type VolumeData } from "./history-files.ts";
-import { activatedHistory, checkReplaceable, historyWithRole, isDisposable, replacedHistory } from "./history-rules.ts";
+import {
+  activatedHistory,
+  checkReplaceable,
+  historyWithRole,
+  isDisposable,
+  mustKeepReplica,
+  replacedHistory,
+} from "./history-rules.ts";
 import type { VolumeDisk } from "./volume-disk.ts";
 
 /** How often the last-used time is saved while a container mounts the volume. Each save syncs the disk. */
@@ -56,7 +63,7 @@ export class VolumeStore {
         continue;
       }
       const data = await this.#locked(name, () => this.#files.read(volume));
-      if (data === undefined) continue;
+      if (data === undefined || data.history?.isDeleted === true) continue;
       const { folder, history } = data;
       result.push({ name, labels, modifiedAtMs: folder.modifiedAtMs, ...(history === undefined ? {} : { history }) });
       if (history !== undefined && this.#isUseRecordDue(history) && (await this.#runningUsers(name)).length > 0)
@@ -91,7 +98,9 @@ export class VolumeStore {
    */
   async activate(request: ActivateRequest): Promise<ActivateResponse> {
     const { volumes, disk } = this.#input;
-    const target = await this.#locked(request.volume, () => this.#swap(request));
+    // This reads every file's attributes, so it must not hold the lock, for which `list` would wait.
+    const keptBytes = await this.#protectReplica(request);
+    const target = await this.#locked(request.volume, () => this.#swap(request, keptBytes));
     await disk.deleteRetiredData(target);
     await volumes.remove(request.staging);
     return (await this.#open(request.keepAs))?.history === undefined ? {} : { keptAs: request.keepAs };
@@ -108,7 +117,29 @@ export class VolumeStore {
     });
   }
 
-  async #swap(request: ActivateRequest): Promise<EngineVolume> {
+  /**
+   * Checks whether the staged copy lacks most of the data of the replica that it replaces. If so, prepares that replica
+   * for being kept, and returns its size.
+   */
+  async #protectReplica(request: ActivateRequest): Promise<number | undefined> {
+    const { disk } = this.#input;
+    const [staged, existing] = [await this.#open(request.staging), await this.#open(request.volume)];
+    if (staged === undefined || existing === undefined || existing.folder.isEmpty) return undefined;
+    if (!isDisposable(existing, request, false)) return undefined;
+    const comparison = await disk.compareData(existing.volume, staged.volume);
+    if (!mustKeepReplica(comparison, await this.#keptReplicaSizes(request.volume))) return undefined;
+    await disk.separateData(existing.volume, staged.volume);
+    return comparison.bytes;
+  }
+
+  async #keptReplicaSizes(name: string): Promise<readonly number[]> {
+    const others = (await this.#input.volumes.list()).filter((volume) => volume.name.startsWith(`${name}.`));
+    const histories = await Promise.all(others.map(async (volume) => (await this.#files.read(volume))?.history));
+    return histories.flatMap((history) => (history?.volume === name ? (history.keptBytes ?? []) : []));
+  }
+
+  /** With `keptBytes`, the existing data is kept even if it is an earlier replica. */
+  async #swap(request: ActivateRequest, keptBytes: number | undefined): Promise<EngineVolume> {
     const { volumes, disk, clock, clusterId } = this.#input;
     const { volume: name, operationId } = request;
     const [staged, existing] = [await this.#open(request.staging), await this.#open(name)];
@@ -130,8 +161,11 @@ export class VolumeStore {
         `volume ${name} uses a non-local driver or the 'device' option on this node, so davit cannot replace its data`,
       );
     await disk.deleteRetiredData(target);
-    if (existing !== undefined && isDisposable(existing, request, staged.folder.isEmpty)) await disk.retireData(target);
-    else if (existing !== undefined) await this.#setAside(existing, history, request.keepAs);
+    if (existing !== undefined) {
+      if (keptBytes === undefined && isDisposable(existing, request, staged.folder.isEmpty))
+        await disk.retireData(target);
+      else await this.#setAside(existing, history, request.keepAs, keptBytes);
+    }
     await this.#files.write(target, { folder: staged.folder, history, operationId });
     await disk.moveData(staged.volume, target);
     return target;
@@ -141,12 +175,21 @@ export class VolumeStore {
    * Moves the old data to a separate volume called `name`. If that volume already has data from an earlier attempt, a
    * suffix is added to the name.
    */
-  async #setAside(existing: OpenVolume, successor: DataHistory, name: string): Promise<void> {
+  async #setAside(
+    existing: OpenVolume,
+    successor: DataHistory,
+    name: string,
+    keptBytes: number | undefined,
+  ): Promise<void> {
     const { volumes, disk, clusterId, newId } = this.#input;
     const isTaken = (await this.#open(name))?.folder.isEmpty === false;
     const labels = { ...existing.volume.labels, "davit.cluster": clusterId };
     const aside = await volumes.create(isTaken ? `${name}-${newId().slice(0, 4)}` : name, labels);
-    await this.#files.write(aside, { folder: existing.folder, history: replacedHistory(existing, successor, newId()) });
+    const history = {
+      ...replacedHistory(existing, successor, newId()),
+      ...(keptBytes === undefined ? {} : { keptBytes }),
+    };
+    await this.#files.write(aside, { folder: existing.folder, history });
     await disk.moveData(existing.volume, aside);
   }
 

@@ -2,9 +2,12 @@
 
 import { chmod, chown, stat } from "node:fs/promises";
 import type { DavitError } from "../../../../src/core/model/errors.ts";
+import type { DeletePrevious } from "../../../../src/core/protocol/volume-transfer-calls.ts";
+import { formatBytes } from "../../plan/reasons.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { checkUnused, deletePreviousData } from "../previous-data.ts";
 import { mustRunProgram, programError, runProgram } from "../program.ts";
+import { availableSpace, usedSpace } from "../space.ts";
 import { createStaging, discardStaging } from "../staging.ts";
 import { isDiskFull, isHarmless } from "./file-errors.ts";
 import { dataPathOf, isSpaceUsedUp, noSpaceError } from "./volume-access.ts";
@@ -61,15 +64,15 @@ export const exportArchive: VolumeOperation<"exportArchive"> = async (context, {
  * archive has its own entry for that folder.
  */
 export const importArchive: VolumeOperation<"importArchive"> = async (context, request) => {
-  const { volume, staging, mayDeletePrevious } = request;
-  if (mayDeletePrevious) await checkUnused(context, volume);
+  const { volume, staging, deletePrevious } = request;
+  if (deletePrevious !== undefined) await checkUnused(context, volume);
   const previousPath = (await context.volumes.inspect(volume))?.path;
   const previous = previousPath === undefined ? undefined : await stat(previousPath).catch(() => undefined);
   const replacedFiles = previousPath === undefined ? 0 : await countFiles(previousPath, context.signal);
   let isPreviousDataDeleted = false;
   const makeSpace = async (): Promise<void> => {
     if (isPreviousDataDeleted || replacedFiles === 0) throw noSpaceError("the archive does not fit");
-    if (!mayDeletePrevious) throw noSpaceForBothError();
+    if (deletePrevious === undefined) throw noSpaceForBothError();
     await checkUnused(context, volume);
     isPreviousDataDeleted = true;
     // This byte tells the coordinator that the previous data is about to be deleted.
@@ -78,6 +81,7 @@ export const importArchive: VolumeOperation<"importArchive"> = async (context, r
   };
   try {
     const path = await createStaging(context, staging);
+    if (deletePrevious !== undefined) await checkFitsAlone(path, previous && previousPath, deletePrevious);
     if (previous !== undefined) {
       await chown(path, previous.uid, previous.gid);
       await chmod(path, previous.mode);
@@ -89,6 +93,19 @@ export const importArchive: VolumeOperation<"importArchive"> = async (context, r
     throw error;
   }
 };
+
+/** Rejects if the archive would not fit even after the previous data was deleted. */
+async function checkFitsAlone(
+  path: string,
+  previousPath: string | undefined,
+  { neededBytes }: DeletePrevious,
+): Promise<void> {
+  const { bytes } = await availableSpace(path, previousPath === undefined ? undefined : await usedSpace(previousPath));
+  if (neededBytes > bytes)
+    throw noSpaceError(
+      `the archive needs ${formatBytes(neededBytes)}, and even without the volume's data only ${formatBytes(bytes)} are available, so nothing was changed`,
+    );
+}
 
 async function unpack(
   { input, signal }: OperationContext,
@@ -116,7 +133,7 @@ async function unpack(
 function noSpaceForBothError(): DavitError {
   return noSpaceError(
     "the archive does not fit beside the volume's data, so nothing was changed",
-    "free some space on the node; davit volume prune deletes old copies. Or scale the volume's services to 0 and add --delete-previous (API: deletePrevious=1), which permanently deletes the current data",
+    "free some space on the node; davit volume prune deletes old copies. Or scale the volume's services to 0 and import from a file with --delete-previous (API: deletePrevious=1), which permanently deletes the current data",
   );
 }
 

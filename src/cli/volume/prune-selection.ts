@@ -1,0 +1,93 @@
+// Selects the data that `davit volume prune` deletes. Old data that may be the last copy of a volume's contents stays.
+// Old data means outdated copies (`oldOn`), and volumes that hold data which something has replaced (`replaced`).
+
+import type { NodeView } from "../../contract/nodes.ts";
+import type { VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
+import { KEPT_COPY_WARNING_MS } from "../../core/problems/volumes.ts";
+import { formatBytes } from "../render/units.ts";
+
+export type PruneFacts = {
+  readonly volumes: readonly VolumeView[];
+  readonly sizes: readonly VolumeSizeView[];
+  readonly nodes: readonly NodeView[];
+  readonly nowMs: number;
+};
+
+export type PruneSelection = {
+  /** The volumes that are deleted entirely. */
+  readonly unused: readonly VolumeView[];
+  /** The volumes that lose only their outdated copies. */
+  readonly withStaleData: readonly VolumeView[];
+  /** Explains which old data stays. */
+  readonly notes: readonly string[];
+};
+
+type PruneOptions = { readonly all: boolean; readonly force: boolean };
+
+export function selectForPrune(facts: PruneFacts, { all, force }: PruneOptions): PruneSelection {
+  const candidates = facts.volumes.filter(
+    ({ services = [], external, replaced, hold }) =>
+      (all || replaced !== undefined) && services.length === 0 && !external && hold === undefined,
+  );
+  const withOldData = facts.volumes.filter(
+    (volume) =>
+      !candidates.includes(volume) &&
+      (volume.oldOn !== undefined || candidates.some(({ replaced }) => replaced?.volume === volume.name)),
+  );
+  const reasons = new Map<string, string>();
+  for (const volume of withOldData) {
+    const reason = unavailableDataReason(facts, volume) ?? (force ? undefined : emptiedDataReason(facts, volume));
+    if (reason !== undefined) reasons.set(volume.name, reason);
+  }
+  return {
+    unused: candidates.filter(({ replaced }) => !reasons.has(replaced?.volume ?? "")),
+    // Deleting the outdated copies also clears `isForgotten`, even if there are none.
+    withStaleData: withOldData.filter(({ name, oldOn, isForgotten }) => (oldOn ?? isForgotten) && !reasons.has(name)),
+    notes: [...reasons].map(([name, reason]) => `keeping the old data of ${name}: ${reason}`),
+  };
+}
+
+/** Returns a reason if the volume's current data is in doubt, missing or unreachable. */
+function unavailableDataReason(facts: PruneFacts, volume: VolumeView): string | undefined {
+  const { name, nodes, removedNodes = [], hold } = volume;
+  if (hold !== undefined) return `${hold.reason}\n  ${hold.hint}`;
+  const location = [...nodes, ...removedNodes].join(", ");
+  // The sizes were measured just now, so they show a deletion that the coordinator has not noticed yet.
+  const isMissing = volume.isMissing ?? nodes.some((node) => sizeOf(facts, name, node)?.isMissing);
+  if (!isMissing && (location === "" || nodes.some((node) => isReady(facts, node)))) return undefined;
+  const cause = isMissing ? `is gone from ${location}` : `is on ${location}, which does not answer`;
+  return `its current data ${cause}, so the old data may be all that is left\n  to use an old copy: davit volume use ${name} --node NODE`;
+}
+
+/** Returns a reason if the volume's current data lacks its earlier contents. */
+function emptiedDataReason({ volumes, nowMs }: PruneFacts, volume: VolumeView): string | undefined {
+  const hasKeptCopy = volumes.some(
+    ({ replaced }) =>
+      replaced?.volume === volume.name && replaced.isKeptCopy && nowMs - Date.parse(replaced.at) < KEPT_COPY_WARNING_MS,
+  );
+  const causes = [
+    volume.nodes.length === 0 && "it has no current data",
+    volume.isForgotten === true && "it has started empty after davit volume forget",
+    hasKeptCopy && "it has lost most of its data during the last day",
+  ];
+  const cause = causes.find((text) => text !== false);
+  return (
+    cause && `${cause}, so the old data may be all that is left\n  to delete it anyway: davit volume prune --force`
+  );
+}
+
+/** Returns a warning to append if the old data `name` on a node is much larger than the volume's current data. */
+export function sizeWarning(facts: PruneFacts, volume: string, name: string, node: string | undefined): string {
+  const [currentNode] = facts.volumes.find((other) => other.name === volume)?.nodes ?? [];
+  const [currentBytes, oldBytes = 0] = [sizeOf(facts, volume, currentNode)?.bytes, sizeOf(facts, name, node)?.bytes];
+  if (currentBytes === undefined || currentBytes >= oldBytes / 2) return "";
+  return `\n  warning: the current data of ${volume} has only ${formatBytes(currentBytes)}, so this may be the last copy of the rest`;
+}
+
+export function isReady({ nodes }: PruneFacts, node: string): boolean {
+  return nodes.some(({ name, presence }) => name === node && presence === "ready");
+}
+
+function sizeOf({ sizes }: PruneFacts, volume: string, node: string | undefined): VolumeSizeView | undefined {
+  return sizes.find((size) => size.volume === volume && size.node === node);
+}
