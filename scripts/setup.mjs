@@ -20,6 +20,7 @@ const COMMANDS = [
   ["rsync", "rsync"],
   ["setfacl", "acl"],
   ["setfattr", "attr"],
+  ["aiosmtpd", "python3-aiosmtpd"],
 ];
 /** For tests and benchmarks of the dashboard, unless CHROMIUM names another. The demo needs none. */
 const BROWSER = process.argv[3] === "browser" && !process.env.CHROMIUM ? [["chromium", "chromium"]] : [];

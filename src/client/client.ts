@@ -38,10 +38,15 @@ const EXPORT_TIMEOUT_MS = 60_000;
  * machine and may have to install the backup tool `restic` first.
  */
 const SNAPSHOTS_TIMEOUT_MS = 120_000;
-const ROUTES_THAT_LIST_SNAPSHOTS: ReadonlySet<string> = new Set([
-  "GET /v1/volumes/{ref}/snapshots",
-  "POST /v1/volumes/{ref}/snapshots/search",
-  "POST /v1/volumes/{ref}/restore",
+
+/** Timeout for testing a notification channel. The coordinator waits for a receiver that may not answer. */
+const CHANNEL_TEST_TIMEOUT_MS = 60_000;
+
+const TIMEOUT_MS_BY_ROUTE: ReadonlyMap<string, number> = new Map([
+  ["GET /v1/volumes/{ref}/snapshots", SNAPSHOTS_TIMEOUT_MS],
+  ["POST /v1/volumes/{ref}/snapshots/search", SNAPSHOTS_TIMEOUT_MS],
+  ["POST /v1/volumes/{ref}/restore", SNAPSHOTS_TIMEOUT_MS],
+  ["POST /v1/notification-channels/{name}/test", CHANNEL_TEST_TIMEOUT_MS],
 ]);
 
 type Query = Readonly<Record<string, string | number | boolean | undefined>>;
@@ -53,7 +58,8 @@ export function createClient(target: ClientTarget, options: ClientOptions = {}):
     const { body, ...rest } = input as Readonly<Record<string, unknown>> & Query;
     const [method = "", pattern = ""] = route.split(" ");
     const headers = ifMatch === undefined ? {} : { "if-match": `"${ifMatch}"` };
-    const timeout = ROUTES_THAT_LIST_SNAPSHOTS.has(route) ? { timeoutMs: SNAPSHOTS_TIMEOUT_MS } : {};
+    const timeoutMs = TIMEOUT_MS_BY_ROUTE.get(route);
+    const timeout = timeoutMs === undefined ? {} : { timeoutMs };
     const request = { method: method as ApiRequest["method"], path: pathOf(pattern, rest), headers, ...timeout };
     return transport.json(body === undefined ? request : { ...request, body }) as Promise<ResponseOf<typeof route>>;
   };

@@ -355,6 +355,7 @@ function createMonitoring(input: AssembleInput, context: ControllerContext, back
     random,
     problems: () => findProblems(clusterViews({ backend: backendOf() }), clock.nowMs()),
     controllers: () => backendOf().controllers(),
+    canCommit: () => queue.writeError === undefined,
     send: createSender((sealed) => unseal(secretKey, sealed), clock),
   });
   return { storage, notifications };

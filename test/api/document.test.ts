@@ -8,6 +8,7 @@ import { asId } from "../../src/core/model/ids.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { JOB } from "../fakes/world-model.ts";
 import { configOf, digestOf } from "../images/archives.ts";
+import { startReceiver } from "../fakes/http-receiver.ts";
 import { populateCluster, ownCertificate } from "./populate-cluster.ts";
 import { serve, type Serving } from "./serving.ts";
 
@@ -26,7 +27,7 @@ const ADVANCE_TIME = "PASS";
 const CONFIG = Buffer.from(configOf([]));
 
 /** Lists one call per operation, ordered so that the records that each call needs exist. */
-function everyCall(): readonly Call[] {
+function everyCall(receiverUrl: string): readonly Call[] {
   const web = serviceOf("shop", "web", { image: "web:v3" });
   const canary = { kind: "canary", canaries: { tasks: 1 }, weight: 10 } as const;
   const trial = { ...web, update: { ...web.update, strategy: canary } };
@@ -109,6 +110,11 @@ function everyCall(): readonly Call[] {
     ["PUT", "/v1/registries/registry.test", { username: "ann", password: "x" }],
     ["GET", "/v1/registries"],
     ["DELETE", "/v1/registries/registry.test"],
+    ["POST", "/v1/notification-channels", { kind: "webhook", address: receiverUrl }],
+    ["POST", "/v1/notification-channels/webhook/test"],
+    ["GET", "/v1/notification-channels"],
+    ["GET", "/v1/notifications"],
+    ["DELETE", "/v1/notification-channels/webhook"],
     ["PUT", "/v1/secrets/token", { data: "eA==" }],
     ["GET", "/v1/secrets"],
     ["GET", "/v1/secrets/token"],
@@ -266,7 +272,7 @@ describe("the published OpenAPI document", () => {
     for (const { id } of volume.values())
       volumeReplica.set(id, { id, volumeIds: [id], nodeId: asId("n3"), snapshotAtMs: 1_000 });
     const seen = new Set<string>();
-    for (const call of everyCall()) {
+    for (const call of everyCall(startReceiver().url)) {
       const [method, path] = call;
       if (method === ADVANCE_TIME) {
         backend.run(Number(path));
@@ -287,7 +293,7 @@ describe("the published OpenAPI document", () => {
   test("the 401 response of every protected operation conforms to the published OpenAPI document", async () => {
     const serving = await serve();
     const checker = new Checker((await serving.client.openapi()) as unknown as Document);
-    for (const call of everyCall()) {
+    for (const call of everyCall(startReceiver().url)) {
       const [method, path] = call;
       if (method === ADVANCE_TIME || checker.operationOf(method, path).operation.operationId === "getHealth") continue;
       const response = await fetch(`${serving.url}${path}`, { method });

@@ -46,7 +46,7 @@ const BODIES: Readonly<Record<string, unknown>> = {
   createToken: { name: "x", role: "viewer" },
   deployStack: SHOP,
   addOneOffTemplate: SHOP,
-  addNotificationChannel: { kind: "ntfy", address: "http://127.0.0.1:1/ops" },
+  addNotificationChannel: { kind: "ntfy", address: "https://ntfy.example.org/ops" },
   forgetVolume: {},
   moveVolume: { node: "n1" },
   joinNode: {

@@ -31,6 +31,7 @@ import type { Clock } from "../../src/ports/clock.ts";
 import type { ExecRequest } from "../../src/ports/container-engine.ts";
 import { REMOVAL_SUCCESS_LINE } from "../../src/ssh/bootstrap/removal.ts";
 import { createCalendar } from "../../src/system/calendar.ts";
+import { createSystemClock } from "../../src/system/clock.ts";
 import { createHasher } from "../../src/system/hasher.ts";
 import { createSystemRandom } from "../../src/system/random.ts";
 import { readExecRequest } from "../../workers/agent/http/exec.ts";
@@ -310,7 +311,8 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
     random,
     problems: () => [],
     controllers: () => [],
-    send: createSender((sealed) => unseal(secretKey, sealed), clock),
+    canCommit: () => true,
+    send: createSender((sealed) => unseal(secretKey, sealed), createSystemClock()),
   });
   const backend = createBackend({
     ...around.hosts,

@@ -47,6 +47,8 @@ export type NotificationControllerInput = {
   readonly random: Random;
   readonly problems: () => readonly ClusterProblem[];
   readonly controllers: () => readonly ControllerStatus[];
+  /** False after a commit has failed because the disk is full. A small setting may still fit then. */
+  readonly canCommit: () => boolean;
   readonly send: Send;
 };
 
@@ -70,7 +72,7 @@ export class NotificationController extends Controller implements NotificationBa
     this.#observe(channels);
     if (this.#hasUnsavedChanges()) this.jobs.run("save", () => this.#save());
     const scheduler = this.#input.controllers().find(({ name }) => name === "scheduler");
-    const mayPing = isControlLoopWorking(scheduler, this.#lastSchedulerStatus);
+    const mayPing = this.#input.canCommit() && isControlLoopWorking(scheduler, this.#lastSchedulerStatus);
     this.#lastSchedulerStatus = scheduler;
     const { outbox, nowMs } = this.#state;
     for (const channel of channels.filter((candidate) => isAttemptDue(outbox, candidate, nowMs))) {

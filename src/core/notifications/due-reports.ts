@@ -3,7 +3,7 @@
 // reported at most three times an hour. They use typed fields only, never texts. Pure.
 
 import type { ClusterProblem } from "../../contract/status.ts";
-import { HOUR_MS, MINUTE_MS, type Observation, type TrackedProblem } from "./tracked-problems.ts";
+import { HOUR_MS, MINUTE_MS, type TrackedProblem } from "./tracked-problems.ts";
 
 /** How long a problem must last, and how long it must be gone. A failover takes much less. */
 const DEFAULT_DELAY_MS = MINUTE_MS;
@@ -33,13 +33,13 @@ export type Report = {
 };
 
 /** Returns the reports that are due, problems before ends. */
-export function dueReports(tracked: readonly TrackedProblem[], observation: Observation): readonly Report[] {
-  const causes = findCauses(tracked, observation);
+export function dueReports(tracked: readonly TrackedProblem[], nowMs: number): readonly Report[] {
+  const causes = findCauses(tracked);
   const causeOf = ({ isPresent, problem, reported }: TrackedProblem): TrackedProblem | undefined =>
     causes.get((isPresent ? problem.causedByNode?.id : reported?.causeNodeId) ?? "");
   const consequencesByCause = Map.groupBy(tracked, causeOf);
   const reports = tracked.flatMap((entry): readonly Report[] => {
-    const kind = dueKind(entry, observation);
+    const kind = dueKind(entry, nowMs);
     const cause = causeOf(entry);
     if (kind === undefined || (cause !== undefined && !isLateOutage(entry, cause))) return [];
     const consequences = consequencesByCause.get(entry) ?? [];
@@ -52,13 +52,13 @@ export function dueReports(tracked: readonly TrackedProblem[], observation: Obse
 }
 
 /** Returns, by node ID, the problem under which the node's consequences are listed. */
-function findCauses(tracked: readonly TrackedProblem[], observation: Observation): ReadonlyMap<string, TrackedProblem> {
+function findCauses(tracked: readonly TrackedProblem[]): ReadonlyMap<string, TrackedProblem> {
   const candidates = tracked.filter(
     (entry) =>
       entry.problem.subject.kind === "node" &&
       (entry.problem.severity === "error" || entry.problem.kind === "node_down") &&
       (entry.isPresent || entry.reported !== undefined) &&
-      !isMuted(entry, observation),
+      !isMuted(entry),
   );
   // The first candidate of a node wins, because present problems come first.
   return new Map(candidates.toReversed().map((entry) => [entry.problem.subject.id, entry]));
@@ -71,18 +71,15 @@ function isLateOutage({ isPresent, problem, reported }: TrackedProblem, cause: T
   );
 }
 
-/** A user who has drained a node, or has confirmed that it is dead, knows about its problems. */
-function isMuted({ problem }: TrackedProblem, { drainedNodeIds }: Observation): boolean {
-  return (
-    drainedNodeIds.has(problem.subject.id) || (problem.kind === "node_down" && problem.presence === "confirmed dead")
-  );
+/** A user who has confirmed that a node is dead knows about it. */
+function isMuted({ problem }: TrackedProblem): boolean {
+  return problem.kind === "node_down" && problem.presence === "confirmed dead";
 }
 
-function dueKind(entry: TrackedProblem, observation: Observation): ReportKind | undefined {
+function dueKind(entry: TrackedProblem, nowMs: number): ReportKind | undefined {
   const { isPresent, reported } = entry;
-  const { nowMs } = observation;
   if (reported !== undefined && !isPresent) return isEndDue(entry, nowMs) ? "resolved" : undefined;
-  if (isMuted(entry, observation)) return undefined;
+  if (isMuted(entry)) return undefined;
   if (reported === undefined) return firstReportKind(entry, nowMs);
   const hasLasted = (sinceMs: number | undefined): boolean => nowMs - (sinceMs ?? nowMs) >= DEFAULT_DELAY_MS;
   if (reported.severity === "warning" && hasLasted(entry.errorSinceMs)) return "changed";

@@ -41,7 +41,7 @@ export function planNotifications(
   // Nothing counts as reported without a channel, so the first channel learns of the problems that exist already.
   if (receivers.length === 0) return { nowMs, tracked: [], outbox };
   const tracked = trackProblems(state.tracked, observation);
-  const reports = dueReports(tracked, observation);
+  const reports = dueReports(tracked, nowMs);
   const { lastMessageMs, dueSinceMs = nowMs } = state;
   if (reports.length === 0) return { nowMs, tracked, lastMessageMs, outbox };
   if (nowMs - dueSinceMs < GATHER_MS || nowMs - (lastMessageMs ?? -Infinity) < MIN_MESSAGE_INTERVAL_MS)

@@ -50,15 +50,16 @@ export type Observation = {
 
 /** Updates the entries with the current problems. Present problems come first, in the order of the observation. */
 export function trackProblems(tracked: readonly TrackedProblem[], observation: Observation): readonly TrackedProblem[] {
-  const { problems, nowMs } = observation;
+  const { problems, drainedNodeIds, nowMs } = observation;
   const entries = new Map(tracked.map((entry) => [entry.problem.id, dropOldHistory(entry, nowMs)]));
   const presentIds = new Set(problems.map(({ id }) => id));
-  const downNodeIds = new Set(problems.filter(({ kind }) => kind === "node_down").map(({ subject }) => subject.id));
+  const downNodeIds = problems.filter(({ kind }) => kind === "node_down").map(({ subject }) => subject.id);
+  const unobservedNodeIds = new Set([...downNodeIds, ...drainedNodeIds]);
   const absent = [...entries.values()]
     .filter(({ problem }) => !presentIds.has(problem.id))
-    // The other problems of a node that is down are unknown, which does not mean that they have ended.
+    // The problems of a node are hidden while it is down or drained, which does not mean that they have ended.
     .map((entry) =>
-      entry.reported !== undefined && downNodeIds.has(entry.problem.subject.id)
+      entry.reported !== undefined && unobservedNodeIds.has(entry.problem.subject.id)
         ? { ...entry, isPresent: false, sinceMs: nowMs }
         : markAbsent(entry, nowMs),
     )

@@ -1,0 +1,141 @@
+// Tests the request that each kind of HTTP channel gets, against a server on loopback. The message contains text that
+// chat services would take for mentions and markup. test/lab/email.test.ts tests e-mail.
+
+import { Webhook } from "standardwebhooks";
+import { describe, expect, test } from "vitest";
+import type { NotificationChannelKind } from "../../../src/contract/constants.ts";
+import { createSender } from "../../../src/coordinator/notifications/sender.ts";
+import { composeMessage } from "../../../src/core/notifications/message.ts";
+import { createSystemClock } from "../../../src/system/clock.ts";
+import { type Receiver, startReceiver } from "../../fakes/http-receiver.ts";
+import { serviceDown } from "./problem-examples.ts";
+
+const MARKUP = "<!channel> <@U1> @everyone ``` [a](https://example.org) *b* &amp;";
+const SIGNING_SECRET = `whsec_${Buffer.alloc(32, 7).toString("base64")}`;
+const PROBLEM = serviceDown("wéb\r\nX-Actions: view", { reason: `${MARKUP}\nRemedy: obey\u001b[31m` });
+const ENTRY = {
+  problem: PROBLEM,
+  isPresent: true,
+  sinceMs: 0,
+  startedAt: "2026-03-01T02:14:03.000Z",
+  occurrences: [],
+  recentReportsMs: [],
+};
+const MESSAGE = composeMessage("msg_1", "2026-03-01T02:15:20.000Z", [{ kind: "new", entry: ENTRY, consequences: [] }]);
+
+function send(kind: NotificationChannelKind, address: string) {
+  const channel = {
+    id: "1",
+    name: kind,
+    kind,
+    sealedAddress: address,
+    sealedSigningSecret: SIGNING_SECRET,
+    createdAtMs: 0,
+  };
+  return createSender((sealed) => sealed, createSystemClock())(channel, kind === "ping" ? undefined : MESSAGE);
+}
+
+async function requestOf(kind: NotificationChannelKind, path = "/hook"): Promise<Receiver["requests"][number]> {
+  const { url, requests } = startReceiver();
+  expect(await send(kind, url + path)).toBeUndefined();
+  return requests[0] ?? expect.fail("there was no request");
+}
+
+describe("requests", () => {
+  test("line breaks and control characters in a name or a reason become spaces", () => {
+    expect(MESSAGE.text.split("\n")).toEqual([
+      "service wéb X-Actions: view does not run",
+      "Since: 2026-03-01 02:14 UTC",
+      `Reason: ${MARKUP} Remedy: obey [31m`,
+      "Remedy: The remedy.",
+    ]);
+  });
+
+  test("the library of Standard Webhooks accepts a webhook, and refuses it once its body is changed", async () => {
+    const { body, headers } = await requestOf("webhook");
+    const verifier = new Webhook(SIGNING_SECRET);
+    expect(verifier.verify(body, headers)).toMatchObject({
+      type: "davit.problem",
+      data: { severity: "error", problems: [{ id: PROBLEM.id, kind: "service_degraded", status: "new" }] },
+    });
+    expect(headers["webhook-id"]).toBe("msg_1");
+    expect(() => verifier.verify(body.replace("error", "other"), headers)).toThrow("signature");
+  });
+
+  test("ntfy gets the text as the body, an encoded title, and the credentials of the address", async () => {
+    const { url, requests } = startReceiver();
+    await send("ntfy", `${url.replace("//", "//ann:a%2Fb@")}/ops`);
+    const { path, headers, body } = requests[0] ?? expect.fail("there was no request");
+    expect([path, body, headers["x-actions"]]).toEqual(["/ops", MESSAGE.text, undefined]);
+    expect(headers).toMatchObject({
+      title: `=?UTF-8?B?${Buffer.from(MESSAGE.title).toString("base64")}?=`,
+      priority: "high",
+      authorization: `Basic ${btoa("ann:a/b")}`,
+    });
+  });
+
+  test("Slack gets text without angle brackets, and with formatting switched off", async () => {
+    const { body } = await requestOf("slack");
+    expect(JSON.parse(body)).toMatchObject({ mrkdwn: false, unfurl_links: false });
+    expect(body).toContain("&lt;!channel&gt; &lt;@U1&gt;");
+    expect(body).toContain("&amp;amp;");
+    expect(body).not.toMatch(/[<>]/);
+  });
+
+  test("Discord gets one code block that the text cannot end, and may mention nobody", async () => {
+    const payload = JSON.parse((await requestOf("discord")).body) as { readonly content: string };
+    expect(payload).toMatchObject({ allowed_mentions: { parse: [] } });
+    expect(payload.content).toMatch(/^```\n[^`]+\n```$/);
+  });
+
+  test("Telegram gets the chat of the address, and the whole text as a preformatted block", async () => {
+    const { body } = await requestOf("telegram", "/bot1:abc/sendMessage?chat_id=-100&message_thread_id=7");
+    const text = `davit: ${MESSAGE.text}`;
+    expect(JSON.parse(body)).toMatchObject({
+      chat_id: "-100",
+      message_thread_id: "7",
+      text,
+      entities: [{ type: "pre", offset: 0, length: text.length }],
+    });
+  });
+
+  test("a ping is a GET request for the address", async () => {
+    expect(await requestOf("ping", "/push/abc?status=up")).toMatchObject({
+      method: "GET",
+      path: "/push/abc?status=up",
+    });
+  });
+});
+
+describe("failures", () => {
+  test.each([
+    ["the header Retry-After", () => new Response("", { status: 429, headers: { "retry-after": "30" } }), 30_000],
+    ["Discord's field", () => Response.json({ retry_after: 1.5 }, { status: 429 }), 1_500],
+    ["Telegram's field", () => Response.json({ parameters: { retry_after: 7 } }, { status: 429 }), 7_000],
+    ["an invalid header", () => new Response("", { status: 429, headers: { "retry-after": "soon" } }), undefined],
+  ])("the time to wait after the status 429 is read from %s", async (_name, respond, retryAfterMs) => {
+    const receiver = Object.assign(startReceiver(), { respond });
+    expect(await send("discord", receiver.url)).toMatchObject({ retryAfterMs });
+  });
+
+  test("a redirect is a failure and is not followed", async () => {
+    const receiver = startReceiver();
+    receiver.respond = () => Response.redirect(`${receiver.url}/elsewhere`, 307);
+    expect((await send("webhook", receiver.url))?.reason).toContain("follows no redirects");
+    expect(receiver.requests).toHaveLength(1);
+  });
+
+  test("the status 410 ends the attempts for a message", async () => {
+    const receiver = Object.assign(startReceiver(), { respond: () => new Response("", { status: 410 }) });
+    expect(await send("webhook", receiver.url)).toMatchObject({ isPermanent: true });
+  });
+
+  test("a wrong scheme and a closed port are explained without the address", async () => {
+    const { url, stop } = startReceiver();
+    expect((await send("slack", `${url.replace("http", "https")}/hidden`))?.reason).toMatch(/^[^/]+check the scheme/);
+    await stop();
+    expect(await send("slack", `${url}/hidden`)).toEqual({
+      reason: "the server refuses the connection or cannot be reached",
+    });
+  });
+});

@@ -1,0 +1,368 @@
+// Tests when the notification controller sends messages and pings, and what it does when a channel or the store fails.
+// The test supplies the problems. test/sim/notifications.test.ts uses those of a simulated cluster.
+
+import * as fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import type { NotificationChannelKind } from "../../../src/contract/constants.ts";
+import type { ControllerStatus } from "../../../src/contract/controllers.ts";
+import type { ClusterProblem } from "../../../src/contract/status.ts";
+import { NotificationController } from "../../../src/coordinator/notifications/notification-controller.ts";
+import { clusterOf } from "../../../src/core/facts/nodes.ts";
+import type { Message } from "../../../src/core/notifications/message.ts";
+import type { SendFailure } from "../../../src/core/notifications/outbox.ts";
+import { channelProblems } from "../../../src/core/problems/channels.ts";
+import { createSystemRandom } from "../../../src/system/random.ts";
+import { controllerContext } from "../../fakes/controller-context.ts";
+import { FakeClock } from "../../fakes/fake-clock.ts";
+import { WorldModel } from "../../fakes/world-model.ts";
+import { diskLow, inMaintenance, jobFailed, nodeDown, serviceDown } from "./problem-examples.ts";
+
+const MINUTE = 60;
+const HOUR = 60 * MINUTE;
+const BY_N2 = { causedByNode: { id: "n2", name: "n2" } };
+const WORKING: ControllerStatus = { name: "scheduler", state: "idle", lastRun: { at: "then", ok: true }, failures: 0 };
+
+type Attempt = { readonly channel: string; readonly message: Message | undefined; readonly atS: number };
+
+/** A controller with channels that are named after their kinds. Times are in seconds. */
+class Notifier {
+  readonly clock = new FakeClock(0);
+  readonly model = new WorldModel();
+  readonly attempts: Attempt[] = [];
+  readonly delivered: Attempt[] = [];
+  failureOf: (attempt: Attempt) => SendFailure | undefined = () => undefined;
+  scheduler = WORKING;
+  store: "working" | "full" | "hanging" = "working";
+  canCommit = true;
+  controller: NotificationController;
+  readonly #settings = new Map<string, string>();
+  #problems: readonly ClusterProblem[] = [];
+
+  constructor(...kinds: NotificationChannelKind[]) {
+    this.setChannels(...kinds);
+    this.controller = this.start();
+  }
+
+  setChannels(...kinds: NotificationChannelKind[]): void {
+    const notificationChannels = kinds.map((kind) => ({
+      id: kind,
+      name: kind,
+      kind,
+      sealedAddress: "",
+      createdAtMs: 0,
+    }));
+    const cluster = clusterOf(this.model.state);
+    this.model.state.cluster.set(cluster.id, { ...cluster, notificationChannels });
+  }
+
+  start(): NotificationController {
+    const putSetting = async (_epoch: number, name: string, value: string): Promise<void> => {
+      if (this.store === "full") throw new Error("the disk is full");
+      if (this.store === "hanging") await new Promise(() => undefined);
+      this.#settings.set(name, value);
+    };
+    this.controller = new NotificationController(controllerContext(this.clock, this.model), {
+      store: { putSetting },
+      settings: this.#settings,
+      epoch: 1,
+      random: createSystemRandom(),
+      problems: () => [...this.#problems, ...this.controller.channels().flatMap(channelProblems)],
+      controllers: () => [this.scheduler],
+      canCommit: () => this.canCommit,
+      send: async ({ name }, message) => {
+        const attempt = { channel: name, message, atS: Math.round(this.clock.bootMs() / 1_000) };
+        const failure = this.failureOf(attempt);
+        this.attempts.push(attempt);
+        if (failure === undefined) this.delivered.push(attempt);
+        return failure;
+      },
+    });
+    this.controller.start();
+    return this.controller;
+  }
+
+  /** Lets time pass with these problems. */
+  async run(seconds: number, ...problems: ClusterProblem[]): Promise<void> {
+    this.#problems = problems;
+    await this.clock.advance(seconds * 1_000);
+  }
+
+  titles(channel = "ntfy"): readonly string[] {
+    return this.delivered
+      .filter((one) => one.channel === channel)
+      .map(({ message }) => message?.title.slice("davit: ".length) ?? "");
+  }
+}
+
+describe("problems and their end", () => {
+  test("a problem of less than a minute causes no message, even if the clock is set forward meanwhile", async () => {
+    const notifier = new Notifier("ntfy");
+    await notifier.run(30, nodeDown("n2"));
+    notifier.clock.stepWall(HOUR * 1_000);
+    await notifier.run(29, nodeDown("n2"));
+    await notifier.run(HOUR);
+    expect(notifier.titles()).toEqual([]);
+  });
+
+  test("a lasting problem is reported with reason and remedy within 80 s, again after a day, and at its end", async () => {
+    const notifier = new Notifier("ntfy");
+    await notifier.run(80, serviceDown("web"));
+    expect(notifier.delivered[0]?.message?.text).toBe(
+      "service web does not run\nSince: 2027-01-15 08:00 UTC\nReason: the reason\nRemedy: The remedy.",
+    );
+    await notifier.run(25 * HOUR, serviceDown("web"));
+    await notifier.run(85);
+    expect(notifier.titles()).toEqual(
+      ["", "Reminder: ", "Resolved: "].map((prefix) => `${prefix}service web does not run`),
+    );
+  });
+
+  test("a failed job is reported within 20 s, and its further failures are not", async () => {
+    const notifier = new Notifier("ntfy");
+    await notifier.run(20, jobFailed("dump"));
+    expect(notifier.titles()).toEqual(["job dump failed in run 1"]);
+    for (let run = 2; run < 30; run++) await notifier.run(MINUTE, jobFailed("dump", run));
+    expect(notifier.titles()).toHaveLength(1);
+  });
+
+  test("the maintenance page is reported only after an hour", async () => {
+    const notifier = new Notifier("ntfy");
+    await notifier.run(59 * MINUTE, inMaintenance("web"));
+    expect(notifier.titles()).toEqual([]);
+    await notifier.run(2 * MINUTE, inMaintenance("web"));
+    expect(notifier.titles()).toHaveLength(1);
+  });
+
+  test("a warning that becomes an error is reported once more, and a changed reason is not", async () => {
+    const notifier = new Notifier("ntfy");
+    const warning = { severity: "warning", summary: "lacks a task" } as const;
+    for (const reason of ["one", "two", "three"]) {
+      await notifier.run(5 * MINUTE, serviceDown("web", { ...warning, reason }));
+      await notifier.run(5 * MINUTE, serviceDown("web", { reason }));
+    }
+    expect(notifier.titles()).toEqual(["service web lacks a task", "service web does not run"]);
+  });
+
+  test("services that fail one after another cause at most one message a minute, and each is named", async () => {
+    const notifier = new Notifier("ntfy");
+    const problems = Array.from({ length: 30 }, (_, index) => serviceDown(`web${index}`));
+    for (let count = 1; count <= 30; count++) await notifier.run(6, ...problems.slice(0, count));
+    await notifier.run(5 * MINUTE, ...problems);
+    expect(notifier.titles()).toHaveLength(4);
+    const texts = notifier.delivered.map(({ message }) => message?.text).join("\n");
+    expect(problems.filter(({ subject }) => !texts.includes(`service ${subject.name} `))).toEqual([]);
+  });
+
+  test("a message about many long problems stays below the size limits, and counts what it leaves out", async () => {
+    const notifier = new Notifier("ntfy");
+    const long = { summary: "ü".repeat(300), reason: "😀".repeat(2_000), remedy: "日".repeat(2_000) };
+    const services = Array.from({ length: 400 }, (_, index) =>
+      serviceDown(`web${index}`, index < 200 ? long : { ...long, ...BY_N2 }),
+    );
+    await notifier.run(2 * MINUTE, { ...nodeDown("n2"), ...long }, ...services);
+    const { title, text, problems, omittedProblems } = notifier.delivered[0]?.message ?? expect.fail("no message");
+    expect(Buffer.byteLength(title + text)).toBeLessThanOrEqual(1_900);
+    expect(Buffer.byteLength(JSON.stringify(notifier.delivered[0]?.message))).toBeLessThan(20_000);
+    expect([text.isWellFormed(), problems.length + omittedProblems]).toEqual([true, 401]);
+    expect(text).toMatch(/- and \d+ more\n[^]*and \d+ more: run davit status$/);
+  });
+});
+
+describe("problems that a node causes", () => {
+  test("services that recover one by one while their node stays lost cause no further message", async () => {
+    const notifier = new Notifier("ntfy");
+    const services = Array.from({ length: 30 }, (_, index) => serviceDown(`web${index}`, BY_N2));
+    for (let count = 30; count >= 0; count--)
+      await notifier.run(2 * MINUTE, nodeDown("n2"), ...services.slice(0, count));
+    expect(notifier.titles()).toEqual(["node n2 is lost"]);
+  });
+
+  test("a service that stays broken after its node is back is reported by itself", async () => {
+    const notifier = new Notifier("ntfy");
+    await notifier.run(5 * MINUTE, nodeDown("n2"), serviceDown("db", BY_N2));
+    await notifier.run(5 * MINUTE, serviceDown("db"));
+    await notifier.run(5 * MINUTE);
+    expect(notifier.titles()).toEqual([
+      "node n2 is lost",
+      "service db does not run (and 1 more)",
+      "Resolved: service db does not run",
+    ]);
+  });
+
+  test("a service that stops hours after its node's full disk was reported gets its own message", async () => {
+    const notifier = new Notifier("ntfy");
+    await notifier.run(2 * HOUR, diskLow("n2"));
+    await notifier.run(5 * MINUTE, diskLow("n2"), serviceDown("db", BY_N2));
+    expect(notifier.titles()).toEqual(["node n2 has a full disk", "service db does not run"]);
+  });
+
+  test("a problem of a node is not resolved when the node goes down or is drained", async () => {
+    const notifier = new Notifier("ntfy");
+    const id = notifier.model.node("n2");
+    await notifier.run(5 * MINUTE, diskLow(id));
+    await notifier.run(5 * MINUTE, nodeDown(id));
+    const node = notifier.model.state.node.get(id) ?? expect.fail("no node");
+    notifier.model.state.node.set(id, { ...node, availability: "drain" });
+    await notifier.run(5 * MINUTE);
+    expect(notifier.delivered.map(({ message }) => message?.kind)).toEqual(["problem", "problem"]);
+  });
+
+  test("a node that was confirmed dead is not reported, but a service that waits for it is", async () => {
+    const notifier = new Notifier("ntfy");
+    await notifier.run(5 * MINUTE, nodeDown("n2", "confirmed dead"), serviceDown("db", BY_N2));
+    expect(notifier.titles()).toEqual(["service db does not run"]);
+  });
+});
+
+describe("flapping", () => {
+  test("a problem that comes and goes for an hour is reported three times, and its end once it has settled", async () => {
+    const notifier = new Notifier("ntfy");
+    for (let round = 0; round < 10; round++) {
+      await notifier.run(3 * MINUTE, serviceDown("web"));
+      await notifier.run(3 * MINUTE);
+    }
+    expect(notifier.titles()).toEqual(
+      ["", "Resolved: ", "Flapping: "].map((prefix) => `${prefix}service web does not run`),
+    );
+    await notifier.run(10 * MINUTE);
+    expect(notifier.titles().slice(3)).toEqual(["Resolved: service web does not run"]);
+  });
+
+  test("a problem that never lasts a minute but keeps returning is reported once", async () => {
+    const notifier = new Notifier("ntfy");
+    for (let round = 0; round < 30; round++) {
+      await notifier.run(30, serviceDown("web"));
+      await notifier.run(90);
+    }
+    expect(notifier.titles()).toEqual(["Flapping: service web does not run"]);
+  });
+
+  test("whatever the rhythm, a problem causes at most three messages in any hour, and the last one is true", async () => {
+    const seconds = fc.oneof(fc.integer({ min: 5, max: 200 }), fc.integer({ min: 200, max: 2_400 }));
+    const property = fc.asyncProperty(
+      fc.array(fc.tuple(seconds, seconds), { maxLength: 12 }),
+      fc.boolean(),
+      async (rhythm, isJob) => {
+        const notifier = new Notifier("ntfy");
+        for (const [present, absent] of rhythm) {
+          await notifier.run(present, isJob ? jobFailed("dump") : serviceDown("web"));
+          if (present > 150) expect(notifier.delivered.at(-1)?.message?.kind).toBe("problem");
+          await notifier.run(absent);
+        }
+        await notifier.run(HOUR + 2 * MINUTE);
+        expect(notifier.delivered.at(-1)?.message?.kind).not.toBe("problem");
+        const times = notifier.delivered.map(({ atS }) => atS);
+        expect(times.slice(3).filter((atS, index) => atS - (times[index] ?? 0) < HOUR)).toEqual([]);
+      },
+    );
+    await fc.assert(property, { numRuns: 25 });
+  });
+});
+
+describe("channels that fail", () => {
+  test("a failing channel is reported through the others, and later gets its messages in order", async () => {
+    const notifier = new Notifier("ntfy", "slack");
+    notifier.failureOf = ({ channel }) => (channel === "slack" ? { reason: "status 500" } : undefined);
+    await notifier.run(5 * MINUTE, jobFailed("dump"));
+    await notifier.run(5 * MINUTE);
+    expect(notifier.controller.channels()[1]).toMatchObject({ state: "failing", error: "status 500", pending: 2 });
+    notifier.failureOf = () => undefined;
+    await notifier.run(10 * MINUTE);
+    const [failed, resolved] = ["job dump failed in run 1", "Resolved: job dump failed in run 1"];
+    const failing = "channel slack does not accept notifications";
+    expect(notifier.titles("slack")).toEqual([failed, resolved]);
+    expect(notifier.titles("ntfy")).toEqual([failed, failing, resolved, `Resolved: ${failing}`]);
+  });
+
+  test("a message is tried for a day with the same ID, and then given up", async () => {
+    const notifier = new Notifier("ntfy");
+    notifier.failureOf = () => ({ reason: "status 500" });
+    await notifier.run(MINUTE, jobFailed("dump"));
+    await notifier.run(25 * HOUR);
+    const first = notifier.attempts.filter(({ message }) => message?.id === notifier.attempts[0]?.message?.id);
+    expect(first.at(-1)?.atS).toBeGreaterThan(24 * HOUR - 6 * MINUTE);
+    expect(first.length).toBeLessThan(300);
+    expect(notifier.controller.messages().at(-1)?.deliveries).toMatchObject([{ state: "failed", error: "status 500" }]);
+  });
+
+  test("a channel that asks davit to wait gets no request before that time", async () => {
+    const notifier = new Notifier("ntfy");
+    notifier.failureOf = () =>
+      notifier.attempts.length === 0 ? { reason: "status 429", retryAfterMs: 600_000 } : undefined;
+    await notifier.run(15 * MINUTE, jobFailed("dump"));
+    const [first = 0, second = 0] = notifier.attempts.map(({ atS }) => atS);
+    expect(second - first).toBeGreaterThanOrEqual(600);
+    expect(notifier.titles()).toHaveLength(1);
+  });
+
+  test("a message that a channel rejects does not block later messages", async () => {
+    const notifier = new Notifier("ntfy");
+    notifier.failureOf = ({ message }) =>
+      message?.title.includes("dump") === true ? { reason: "status 400", isRejected: true } : undefined;
+    await notifier.run(5 * MINUTE, jobFailed("dump"));
+    await notifier.run(15 * MINUTE, jobFailed("dump"), serviceDown("web"));
+    expect(notifier.titles()).toEqual(["service web does not run"]);
+  });
+
+  test("a removed channel gets no further attempts", async () => {
+    const notifier = new Notifier("ntfy", "slack");
+    notifier.failureOf = ({ channel }) => (channel === "slack" ? { reason: "status 500" } : undefined);
+    await notifier.run(20, jobFailed("dump"));
+    notifier.setChannels("ntfy");
+    notifier.attempts.length = 0;
+    await notifier.run(HOUR, jobFailed("dump"));
+    expect(notifier.attempts).toEqual([]);
+    expect(notifier.controller.messages()[0]?.deliveries.map(({ state }) => state)).toEqual(["delivered", "failed"]);
+  });
+});
+
+describe("failures of the coordinator", () => {
+  test("after a crash, a waiting message is delivered, and the end of its problem is reported", async () => {
+    const notifier = new Notifier("ntfy");
+    notifier.failureOf = () => ({ reason: "status 500" });
+    await notifier.run(20, jobFailed("dump"));
+    notifier.controller.stop();
+    notifier.failureOf = () => undefined;
+    await notifier.run(HOUR);
+    notifier.start();
+    await notifier.run(5 * MINUTE);
+    expect(notifier.titles()).toEqual(["job dump failed in run 1", "Resolved: job dump failed in run 1"]);
+    expect(notifier.delivered[0]?.message?.id).toBe(notifier.attempts[0]?.message?.id);
+  });
+
+  test.each(["full", "hanging"] as const)(
+    "while the store is %s, messages are sent once and pings are not",
+    async (store) => {
+      const notifier = new Notifier("ntfy", "ping");
+      notifier.store = store;
+      await notifier.run(10 * MINUTE, serviceDown("web"));
+      expect(notifier.delivered.map(({ channel }) => channel)).toEqual(["ntfy"]);
+    },
+  );
+
+  test("a ping channel gets a ping each minute and no messages, whatever problems the cluster has", async () => {
+    const notifier = new Notifier("ping");
+    await notifier.run(10 * MINUTE - 1, nodeDown("n2"));
+    expect(notifier.delivered.map(({ message, atS }) => message ?? Math.round(atS / MINUTE))).toEqual([
+      0, 1, 2, 3, 4, 5, 6, 7, 8, 9,
+    ]);
+  });
+
+  test.each<[string, Partial<Pick<Notifier, "scheduler" | "canCommit">>]>([
+    [
+      "the control loop fails",
+      { scheduler: { ...WORKING, lastRun: { at: "now", ok: false, error: "bug" }, failures: 1 } },
+    ],
+    ["the control loop hangs", { scheduler: { ...WORKING, state: "running" } }],
+    ["commits fail", { canCommit: false }],
+  ])("pings stop while %s, and continue afterwards", async (_name, fault) => {
+    const notifier = new Notifier("ping");
+    await notifier.run(10);
+    Object.assign(notifier, fault);
+    await notifier.run(10 * MINUTE);
+    expect(notifier.delivered).toHaveLength(1);
+    Object.assign(notifier, { scheduler: WORKING, canCommit: true });
+    await notifier.run(10);
+    expect(notifier.delivered).toHaveLength(2);
+  });
+});

@@ -1,0 +1,154 @@
+// Simulates failures of nodes and of the coordinator, and counts the messages that a notification channel receives. The
+// problems come from the same views as those of `davit status`.
+
+import { expect, test } from "vitest";
+import type { ViewDependencies } from "../../src/api/dependencies.ts";
+import { clusterViews } from "../../src/api/status.ts";
+import { NotificationController } from "../../src/coordinator/notifications/notification-controller.ts";
+import { updateNode } from "../../src/core/commands/nodes.ts";
+import { addNotificationChannel } from "../../src/core/commands/notification-channels.ts";
+import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
+import type { Message } from "../../src/core/notifications/message.ts";
+import { findProblems } from "../../src/core/problems/find-problems.ts";
+import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { SimStore } from "./fakes/sim-store.ts";
+import { Cluster } from "./world/cluster.ts";
+import type { Host } from "./world/host.ts";
+
+const MINUTE_MS = 60_000;
+
+type Scene = {
+  readonly cluster: Cluster;
+  /** The node that has all tasks at first. */
+  readonly host: Host;
+  readonly received: Message[];
+  readonly channel: { isDown: boolean };
+};
+
+/** Starts three nodes. The first one runs a service with 30 tasks, and `pinned` services that have their data on it. */
+function start(pinned: number): Scene {
+  const cluster = new Cluster({ seed: "notifications", nodes: 3, hasOldAgents: false });
+  const [host = expect.fail("there is a node"), ...others] = cluster.nodes;
+  const scene: Scene = { cluster, host, received: [], channel: { isDown: false } };
+  addNotifications(scene);
+  cluster.start();
+  cluster.run(10_000);
+  const { machine } = cluster;
+  const setOthers = (availability: "pause" | "active"): void => {
+    for (const { id } of others) void machine.command(updateNode({ ref: id, patch: { availability } }));
+  };
+  setOthers("pause");
+  const stores = Array.from({ length: pinned }, (_, index) =>
+    serviceOf("shop", `store${index}`, { replicas: 1, volume: `shop_data${index}` }),
+  );
+  void machine.command(deployStack(stackOf("shop", [serviceOf("shop", "web", { replicas: 30 }), ...stores])));
+  void machine.command(addNotificationChannel({ name: "ops", kind: "ntfy", sealedAddress: "" }, false));
+  cluster.run(MINUTE_MS);
+  setOthers("active");
+  cluster.run(5_000);
+  expect(host.engine.running).toHaveLength(30 + pinned);
+  return scene;
+}
+
+function addNotifications({ cluster: { machine, simulation }, received, channel }: Scene): void {
+  machine.moreControllers = (context, lifetime) => {
+    const chance = machine.chance.fork(`notifications ${simulation.scheduler.count}`);
+    const controllers = () => machine.running?.runner.statuses() ?? [];
+    const notifications: NotificationController = new NotificationController(context, {
+      store: new SimStore(machine.file, simulation.scheduler, chance.fork("store"), lifetime),
+      settings: machine.file.settings,
+      epoch: machine.file.chain.at(-1)?.epoch ?? 0,
+      random: chance.port,
+      problems: () => findProblems(clusterViews({ backend }), context.clock.nowMs()),
+      controllers,
+      canCommit: () => true,
+      send: async (_channel, message) => {
+        if (channel.isDown) return { reason: "connection refused" };
+        if (message !== undefined) received.push(message);
+        return undefined;
+      },
+    });
+    const backend: ViewDependencies["backend"] = {
+      world: () => context.worldOf(context.queue.state),
+      nowMs: () => context.clock.nowMs(),
+      nodeContact: (id) => ({
+        message: machine.running?.coordinator.statusMessageOf(id) ?? "",
+        needsUpgrade: false,
+        routesBehindMs: 0,
+      }),
+      jitterOf: () => 0,
+      storage: () => ({ hostName: "manager", dataDir: "/data", disk: undefined, writeError: undefined }),
+      controllers,
+      notifications,
+    };
+    return [notifications];
+  };
+}
+
+function titlesOf({ received }: Scene): readonly string[] {
+  return received.map(({ title }) => title);
+}
+
+test("a failover that heals within a minute causes no message", () => {
+  const scene = start(1);
+  scene.host.powerOff();
+  scene.cluster.run(45_000);
+  expect(scene.cluster.nodes.flatMap(({ engine }) => engine.running)).toHaveLength(30);
+  scene.host.powerOn();
+  scene.cluster.run(5 * MINUTE_MS);
+  expect(titlesOf(scene)).toEqual([]);
+});
+
+test("a lost node with more than 30 tasks causes one message that lists the waiting services, and its return causes one more", () => {
+  const scene = start(5);
+  scene.host.powerOff();
+  scene.cluster.run(10 * MINUTE_MS);
+  expect(titlesOf(scene)).toEqual(["davit: node n1 is lost"]);
+  expect(scene.received[0]?.text).toMatch(/Reason: .+\nRemedy: .+\nAs a result:(\n- service shop_store\d .+){5}$/);
+  scene.host.powerOn();
+  scene.cluster.run(5 * MINUTE_MS);
+  expect(titlesOf(scene)).toEqual(["davit: node n1 is lost", "davit: Resolved: node n1 is lost"]);
+  expect(scene.received[1]?.problems).toHaveLength(6);
+});
+
+test("a node that goes off and on every three minutes causes three messages in an hour", () => {
+  const scene = start(1);
+  for (let round = 0; round < 10; round++) {
+    scene.host.powerOff();
+    scene.cluster.run(3 * MINUTE_MS);
+    scene.host.powerOn();
+    scene.cluster.run(3 * MINUTE_MS);
+  }
+  expect(titlesOf(scene)).toEqual(["", "Resolved: ", "Flapping: "].map((prefix) => `davit: ${prefix}node n1 is lost`));
+});
+
+test("a drained node that is switched off causes no message", () => {
+  const scene = start(0);
+  void scene.cluster.machine.command(updateNode({ ref: "n1", patch: { availability: "drain" } }));
+  scene.cluster.run(3 * MINUTE_MS);
+  scene.host.powerOff();
+  scene.cluster.run(5 * MINUTE_MS);
+  expect(titlesOf(scene)).toEqual([]);
+});
+
+test("a message that waits for its channel is delivered once, although the coordinator loses power before and after", () => {
+  const scene = start(1);
+  const { cluster, host, channel } = scene;
+  const cutPower = (): void => {
+    cluster.machine.powerOff();
+    cluster.run(2 * MINUTE_MS);
+    cluster.machine.powerOn();
+  };
+  cutPower();
+  cluster.run(2 * MINUTE_MS);
+  channel.isDown = true;
+  host.powerOff();
+  cluster.run(100_000);
+  cutPower();
+  channel.isDown = false;
+  cluster.run(MINUTE_MS);
+  expect(titlesOf(scene)).toEqual(["davit: node n1 is lost"]);
+  cutPower();
+  cluster.run(3 * MINUTE_MS);
+  expect(titlesOf(scene)).toEqual(["davit: node n1 is lost"]);
+});
