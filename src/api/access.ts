@@ -48,7 +48,7 @@ export function accessHandlers(deps: ApiDependencies): Handlers<typeof contract>
   };
 }
 
-function tokenView(token: UserToken, lastUsedMs: number | undefined): TokenView {
+export function tokenView(token: UserToken, lastUsedMs: number | undefined): TokenView {
   return {
     id: token.id,
     name: token.name,

@@ -11,6 +11,7 @@ import { accessHandlers } from "./access.ts";
 import type { Backend } from "./backend.ts";
 import { bindEndpoint, type Handlers } from "./bind.ts";
 import type { Actor, ApiContext, ApiEnv } from "./context.ts";
+import { dashboardHandlers } from "./dashboard.ts";
 import { generateOpenApiDocument } from "./openapi.ts";
 import { asDavitError, problemResponse } from "./errors.ts";
 import { checkHost } from "./host-check.ts";
@@ -93,6 +94,7 @@ function createHandlers(deps: ApiDependencies): Handlers<Contract> {
     ...stackHandlers(deps),
     ...accessHandlers(deps),
     ...ingressHandlers(deps),
+    ...dashboardHandlers(deps),
     ...volumeHandlers(deps),
     ...volumeBackupHandlers(deps),
     ...imageHandlers(deps),

@@ -3,6 +3,7 @@
 
 import type { Duplex } from "node:stream";
 import type { ControllerStatus } from "../contract/controllers.ts";
+import type { DashboardView } from "../contract/dashboard.ts";
 import type { JoinProgress, JoinRequest, NodeUpgradeRequest } from "../contract/nodes.ts";
 import type { RecoveryView } from "../contract/system.ts";
 import type { CoordinatorPause } from "../core/lease/acceptance.ts";
@@ -101,6 +102,8 @@ export interface Backend {
   recovery(): RecoveryView;
   /** The status of each controller, in the order in which they started. */
   controllers(): readonly ControllerStatus[];
+  /** Whether a node's ingress serves the dashboard, and if not, why. */
+  dashboardStatusOf(id: NodeId): Omit<DashboardView["nodes"][number], "name">;
   /** The free space of the coordinator's disk, and whether its store can be written. */
   storage(): StorageStatus;
   /** Inspects an image in a node's container engine. */

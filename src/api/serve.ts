@@ -1,7 +1,7 @@
 // Starts the API's listeners: a Unix socket that only its owner can use (mode 0600, no token needed) and a TCP port
 // (token needed). TCP listens on loopback unless configured otherwise.
 
-import { chmodSync, existsSync, mkdtempSync, renameSync, rmSync, unlinkSync } from "node:fs";
+import { chmodSync, mkdtempSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { type ApiApp, createApi } from "./app.ts";
@@ -20,6 +20,8 @@ const IDLE_TIMEOUT_S = 120;
 export type ApiServer = {
   /** The bound TCP port, or undefined if TCP is disabled. */
   readonly port: number | undefined;
+  /** Also listens on a Unix socket where, as on TCP, each request needs a token. */
+  readonly listenForTokens: (socketPath: string) => void;
   /** Stops listening and closes all connections, including streams. */
   readonly stop: () => Promise<void>;
 };
@@ -39,39 +41,46 @@ export type ServeOptions = ApiOptions & {
 export function serveApi(options: ServeOptions): ApiServer {
   const { backend, socketPath, listen: tcp } = options;
   const app = createApi(backend, { ...options, allowAnyHost: tcp !== undefined && !isLoopback(tcp.host) });
-  const servers: { stop(force?: boolean): Promise<void> }[] = [];
-  if (socketPath !== undefined) servers.push(serveSocket(app, socketPath));
+  const listeners = new Map<string, Listener>();
+  const serveSocket = (path: string, transport: Transport): void => {
+    const serve = (unix: string) =>
+      Bun.serve({ ...bunServeOptions(app, transport), unix } as Bun.Serve.Options<SocketHandlers>);
+    if (!listeners.has(path)) listeners.set(path, listenOnSocket(path, serve));
+  };
+  if (socketPath !== undefined) serveSocket(socketPath, "socket");
   let port: number | undefined;
   if (tcp !== undefined) {
-    const server = listen(`${tcp.host}:${tcp.port}`, () =>
+    const address = `${tcp.host}:${tcp.port}`;
+    const server = listen(address, () =>
       Bun.serve({ ...bunServeOptions(app, "tcp"), hostname: tcp.host, port: tcp.port }),
     );
-    servers.push(server);
+    listeners.set(address, { stop: () => server.stop(true) });
     port = server.port;
   }
   return {
     port,
-    stop: async () => {
-      await Promise.all(servers.map((server) => server.stop(true)));
-      if (socketPath !== undefined && existsSync(socketPath)) unlinkSync(socketPath);
-    },
+    listenForTokens: (path) => serveSocket(path, "tcp"),
+    stop: async () => void (await Promise.all([...listeners.values()].map((listener) => listener.stop()))),
   };
 }
 
+type Listener = { readonly stop: () => Promise<void> };
+
 /**
  * Creates the socket in a folder that only the owner can enter, then moves it into place. So other users cannot connect
- * before its mode is set.
+ * before its mode is set. Stopping closes all connections and deletes the socket.
  */
-function serveSocket(app: ApiApp, path: string): { stop(force?: boolean): Promise<void> } {
+export function listenOnSocket(
+  path: string,
+  serve: (path: string) => { stop(force: boolean): Promise<void> },
+): Listener {
   const folder = mkdtempSync(`${path}.`);
   try {
     const tempSocketPath = join(folder, "s");
-    const server = listen(path, () =>
-      Bun.serve({ ...bunServeOptions(app, "socket"), unix: tempSocketPath } as Bun.Serve.Options<SocketHandlers>),
-    );
+    const server = listen(path, () => serve(tempSocketPath));
     chmodSync(tempSocketPath, 0o600);
     renameSync(tempSocketPath, path);
-    return server;
+    return { stop: () => server.stop(true).then(() => rmSync(path, { force: true })) };
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }

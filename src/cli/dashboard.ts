@@ -1,14 +1,15 @@
-// Defines `davit dashboard`, which serves the dashboard on this machine until Ctrl-C.
+// Defines `davit dashboard`, which by default serves the dashboard on this machine until Ctrl-C.
 
-import { buildCommand } from "@stricli/core";
+import { buildCommand, buildRouteMap } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
 import { type CliContext, printInfo, printResult } from "./context.ts";
+import { SHARED_DASHBOARD_COMMANDS } from "./dashboard-sharing.ts";
 
 type DashboardFlags = { readonly port?: number; readonly noOpen: boolean };
 
-export const dashboard = buildCommand<DashboardFlags, [], CliContext>({
+const dashboardOpen = buildCommand<DashboardFlags, [], CliContext>({
   docs: {
-    brief: "open the dashboard in the browser",
+    brief: "serve the dashboard on this machine and open it (default)",
     fullDescription:
       "Serves the dashboard at 127.0.0.1 and opens it in the browser. It reaches the coordinator like every other command, and has the same rights. Each printed link logs in one browser. Ctrl-C ends the dashboard and all its logins.",
   },
@@ -28,15 +29,14 @@ export const dashboard = buildCommand<DashboardFlags, [], CliContext>({
     const client = await this.client();
     // Make one request first, so that a wrong address or token is reported here and not in the browser.
     await client("GET /v1/version");
-    const [{ serveDashboard }, { loadAssets }, { deployUpload }, { openBrowser }] = await Promise.all([
+    const [{ serveDashboard }, { loadAssets }, { openBrowser }] = await Promise.all([
       import("../dashboard/server.ts"),
       import("../dashboard/assets.ts"),
-      import("./dashboard-deploy.ts"),
       import("./dashboard-browser.ts"),
     ]);
     const server = serveDashboard({
       client,
-      deploy: (upload) => deployUpload(this, upload),
+      calendar: this.calendar,
       assets: await loadAssets(),
       port,
       onLogin: () => {
@@ -51,6 +51,16 @@ export const dashboard = buildCommand<DashboardFlags, [], CliContext>({
     await new Promise<void>((resolve) => void this.onInterrupt(resolve));
     removeLinkFile?.();
     server.stop();
+  },
+});
+
+export const dashboard = buildRouteMap<string, CliContext>({
+  routes: { open: dashboardOpen, ...SHARED_DASHBOARD_COMMANDS },
+  defaultCommand: "open",
+  docs: {
+    brief: "open the dashboard in the browser, or share it with colleagues",
+    fullDescription:
+      "Without a command, serves the dashboard at 127.0.0.1 and opens it in the browser. For colleagues without the command line, enable it at a host name and invite them.",
   },
 });
 

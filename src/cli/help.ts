@@ -5,7 +5,7 @@ import { flagName } from "./bad-arguments.ts";
 import type { CliContext } from "./context.ts";
 
 type CommandHelp = Pick<Command<CliContext>, "brief" | "fullDescription" | "parameters">;
-type GroupHelp = Pick<RouteMap<CliContext>, "brief" | "fullDescription" | "getAllEntries">;
+type GroupHelp = Pick<RouteMap<CliContext>, "brief" | "fullDescription" | "getAllEntries" | "getDefaultCommand">;
 type Flag = NonNullable<CommandHelp["parameters"]["flags"]>[string];
 type Row = readonly [name: string, text: string];
 
@@ -23,9 +23,12 @@ export function renderHelp(
   commonFlags: readonly Row[] = COMMON_FLAGS,
 ): string {
   const isGroup = "getAllEntries" in target;
-  const usage = isGroup ? `${commandPath.join(" ")} COMMAND` : usageOf(commandPath, target);
-  const flags = isGroup ? [] : Object.entries(target.parameters.flags ?? {}).filter(([, flag]) => flag.hidden !== true);
-  const aliases = isGroup ? {} : (target.parameters.aliases ?? {});
+  // A group with a default command takes that command's flags.
+  const parameters = isGroup ? target.getDefaultCommand()?.parameters : target.parameters;
+  const groupUsage = `${commandPath.join(" ")} ${parameters === undefined ? "COMMAND" : "[COMMAND] [FLAGS]"}`;
+  const usage = isGroup ? groupUsage : usageOf(commandPath, target);
+  const flags = Object.entries(parameters?.flags ?? {}).filter(([, flag]) => flag.hidden !== true);
+  const aliases = parameters?.aliases ?? {};
   const commonRows = commonFlags.filter(([row]) => !flags.some(([name]) => row.includes(`${flagName(name)} `)));
   return [
     `USAGE\n  ${usage}`,

@@ -61,7 +61,7 @@ const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
 });
 
 /** Parses a time such as "12h" or "90d" to seconds. Throws `invalid_input`. */
-function parseLifetimeSeconds(text: string): number {
+export function parseLifetimeSeconds(text: string): number {
   const ms = durationMs(text);
   if (ms === undefined || ms < 1_000)
     throw new DavitError("invalid_input", `'${text}' is not a duration such as 12h or 90d`);

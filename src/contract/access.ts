@@ -19,7 +19,7 @@ const tokenFields = {
   index: integer,
 };
 
-const tokenSchema = z.object(tokenFields).openapi("Token");
+export const tokenSchema = z.object(tokenFields).openapi("Token");
 export type TokenView = Infer<typeof tokenSchema>;
 
 const tokenCreatedSchema = z.object({ ...tokenFields, token: text }).openapi("TokenCreated");

@@ -3,6 +3,7 @@
 import type { z } from "@hono/zod-openapi";
 import * as access from "./access.ts";
 import * as backups from "./backups.ts";
+import * as dashboard from "./dashboard.ts";
 import type { AnyEndpoint, ParamsOf } from "./endpoint.ts";
 import * as images from "./images.ts";
 import * as ingress from "./ingress.ts";
@@ -35,6 +36,7 @@ const CONTRACT = {
   ...access,
   ...images,
   ...ingress,
+  ...dashboard,
   ...volumes,
   ...backups,
   ...secrets,

@@ -77,6 +77,7 @@ export type BackendInput = {
   readonly notifications: Backend["notifications"];
   readonly usage: Backend["usage"];
   readonly controllers: Backend["controllers"];
+  readonly dashboardStatusOf: Backend["dashboardStatusOf"];
   readonly storage: Backend["storage"];
 };
 
@@ -114,17 +115,14 @@ export function createBackend(input: BackendInput): Backend {
       queue.onCommit((_changes, _revision, events) => {
         if (events.length > 0) listener(events);
       }),
-    audit: async (sinceSeq, limit) => {
-      // Ignore a failed flush, so that the audit log stays readable while the disk is full.
-      await input.auditLog.flush().catch(() => undefined);
-      return await store.audit(sinceSeq, limit);
-    },
+    audit: (sinceSeq, limit) => readAudit(input, sinceSeq, limit),
     blobs: input.blobs,
     backup: input.backup,
     recovery: input.recovery,
     notifications: input.notifications,
     usage: input.usage,
     controllers: input.controllers,
+    dashboardStatusOf: input.dashboardStatusOf,
     storage: input.storage,
     join: (request, onProgress, signal, actor) => input.joins.join(request, onProgress, signal, actor),
     joiningHosts: () => input.joins.inProgress(),
@@ -155,6 +153,16 @@ export function createBackend(input: BackendInput): Backend {
     recordTokenUse: (id) => void tokenLastUsedMs.set(id, clock.nowMs()),
     tokenLastUsedMs: (id) => tokenLastUsedMs.get(id),
   };
+}
+
+async function readAudit(
+  { auditLog, store }: BackendInput,
+  sinceSeq: number,
+  limit: number,
+): ReturnType<Backend["audit"]> {
+  // Ignore a failed flush, so that the audit log stays readable while the disk is full.
+  await auditLog.flush().catch(() => undefined);
+  return await store.audit(sinceSeq, limit);
 }
 
 function nodeContact(input: BackendInput, id: NodeId): ReturnType<Backend["nodeContact"]> {

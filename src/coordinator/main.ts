@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, statSync } from "node:fs";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import type { Backend } from "../api/backend.ts";
-import { serveApi } from "../api/serve.ts";
+import { type ApiServer, serveApi, type ServeOptions } from "../api/serve.ts";
 import { clusterViews } from "../api/status.ts";
 import { seal, unseal } from "../auth/seal.ts";
 import { createSecretSealer } from "../auth/secret-values.ts";
@@ -39,6 +39,8 @@ import { createBackups } from "./state-backups/backups.ts";
 import { createCertificateController, createJitter } from "./certificates/create-controller.ts";
 import type { ControllerContext } from "./controllers/controller.ts";
 import { ControllerRunner } from "./controllers/runner.ts";
+import { LazyDashboardServer } from "./dashboard/lazy-server.ts";
+import { DashboardTunnelController } from "./dashboard/tunnel-controller.ts";
 import { initialRecords, signerFactory, newIssuerKey } from "./keys/start-up.ts";
 import { ensureRecoveryKey, type RecoveryKey } from "./keys/recovery-key.ts";
 import { checkDataDir, finalizeSecretKey, loadSecretKey } from "./keys/secret-key.ts";
@@ -124,13 +126,17 @@ async function serve(options: UpOptions): Promise<number> {
   const fatal = (error: DavitError): void => shutdown.resolve(error);
   makeDataDir(dataDir);
   const data = await openData(options, adapters, fatal);
-  const components = assemble({ ...data, options, adapters, fatal });
-  const api = serveApi({
+  const dashboard = new LazyDashboardServer(() => ({ ...adapters, ...access, dataDir, api }));
+  const components = assemble({ ...data, options, adapters, fatal, dashboard });
+  const access: Pick<ServeOptions, "backend" | "signer" | "verifier"> = {
     backend: components.backend,
+    signer: components.signer,
+    verifier: createVerifier(() => components.trust.issuerKeys()),
+  };
+  const api: ApiServer = serveApi({
+    ...access,
     socketPath: join(dataDir, "davit.sock"),
     listen: options.listen,
-    verifier: createVerifier(() => components.trust.issuerKeys()),
-    signer: components.signer,
     log: createLog("api"),
     clock: adapters.clock,
   });
@@ -144,6 +150,7 @@ async function serve(options: UpOptions): Promise<number> {
   components.runner.stop(
     failure === undefined ? "the coordinator is stopping; containers keep running" : failure.message,
   );
+  await dashboard.stop();
   await api.stop();
   await data.queue.close("the coordinator is stopping");
   components.links.close();
@@ -246,6 +253,7 @@ type AssembleInput = OpenedData & {
   readonly options: UpOptions;
   readonly adapters: Adapters;
   readonly fatal: (error: DavitError) => void;
+  readonly dashboard: LazyDashboardServer;
 };
 
 /** Returns the dependencies that both the API and the host operations need. */
@@ -311,7 +319,8 @@ function assemble(input: AssembleInput) {
     file: createHistoryFile(options.dataDir),
   });
   const { storage, notifications } = createMonitoring(input, context, () => backend);
-  const { controllers: hostControllers } = hostOperations;
+  const dashboard = new DashboardTunnelController(context, { agents: hostOperations.calls, server: input.dashboard });
+  const hostControllers = [dashboard, ...hostOperations.controllers];
   const runner = new ControllerRunner(
     [...controllers, auditLog, usage, storage, certificates, ...hostControllers, recovery.controller, notifications],
     adapters.log,
@@ -328,6 +337,7 @@ function assemble(input: AssembleInput) {
     backup,
     recovery: recovery.view,
     controllers: () => runner.statuses(),
+    dashboardStatusOf: (id) => dashboard.statusOf(id),
     storage: () => storage.storageStatus(),
     seal: (text) => seal(secretKey, text),
     jitterOf: createJitter(hasher),

@@ -1,10 +1,20 @@
-// Manages logins to the dashboard. A one-time code is exchanged for a session with two parts: an HttpOnly cookie, and a
-// key in the page's storage. A cookie alone is not enough, because browsers send it to every port of 127.0.0.1.
+// Defines the dashboard's sessions, and the logins of `davit dashboard`. A session has two parts: an HttpOnly cookie,
+// and a key in the page's storage. A cookie alone is not enough, because browsers send it to every port of a host.
 
 import { createHash, randomBytes } from "node:crypto";
 
 export type Session = { readonly cookie: string; readonly key: string };
 
+export function createSession(): Session {
+  return { cookie: randomSecret(), key: randomSecret() };
+}
+
+/** Returns the form in which a session is stored and compared. */
+export function sessionDigest({ cookie, key }: Session): string {
+  return digest(cookie, key);
+}
+
+/** Exchanges one-time codes for sessions, which end with the process. */
 export class Logins {
   #code = randomSecret();
   readonly #sessions = new Set<string>();
@@ -18,13 +28,17 @@ export class Logins {
   redeem(code: string): Session | undefined {
     if (digest(code) !== digest(this.#code)) return undefined;
     this.#code = randomSecret();
-    const session = { cookie: randomSecret(), key: randomSecret() };
-    this.#sessions.add(digest(session.cookie, session.key));
+    const session = createSession();
+    this.#sessions.add(sessionDigest(session));
     return session;
   }
 
-  has({ cookie, key }: Session): boolean {
-    return this.#sessions.has(digest(cookie, key));
+  has(session: Session): boolean {
+    return this.#sessions.has(sessionDigest(session));
+  }
+
+  end(session: Session): void {
+    this.#sessions.delete(sessionDigest(session));
   }
 }
 

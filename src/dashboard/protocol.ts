@@ -1,4 +1,4 @@
-// Defines the messages between the dashboard page and the `davit dashboard` server. All calls of a tab share one
+// Defines the messages between the dashboard page and its server. All calls of a tab share one
 // WebSocket, because browsers allow only six HTTP connections per origin, and a few tabs with logs would use them up.
 
 import type { Api, JsonRoute } from "../contract/api.ts";

@@ -3,17 +3,10 @@
 
 import type { ExecStream } from "../client/exec.ts";
 import type { DavitClient } from "../client/types.ts";
-import type { DeployView } from "../contract/stacks.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
+import type { NextRunTime } from "../core/model/job.ts";
 import { Outbox } from "./outbox.ts";
-import {
-  REQUEST_ROUTES,
-  type Call,
-  STREAM_ROUTES,
-  type PageMessage,
-  type ServerMessage,
-  type Upload,
-} from "./protocol.ts";
+import { REQUEST_ROUTES, type Call, STREAM_ROUTES, type PageMessage, type ServerMessage } from "./protocol.ts";
 
 /** The maximum number of open calls per tab. A page normally has about five. */
 const MAX_OPEN_CALLS = 64;
@@ -21,7 +14,8 @@ const SHELL_ARGV = ["sh", "-c", "export TERM=xterm-256color; command -v bash >/d
 
 export type Upstream = {
   readonly client: DavitClient;
-  readonly deploy: (upload: Upload) => Promise<DeployView>;
+  /** Returns the function that calculates the next run time of a schedule, for Compose files with jobs. */
+  readonly calendar: () => Promise<NextRunTime>;
 };
 
 type OpenCall = { readonly outbox: Outbox; readonly cancel: AbortController; shell?: Promise<ExecStream> };
@@ -82,12 +76,12 @@ export class Tab {
   }
 
   async #run(call: Call, openCall: OpenCall): Promise<unknown> {
-    const { client, deploy } = this.#upstream;
+    const { client } = this.#upstream;
     if (this.#calls.size > MAX_OPEN_CALLS)
       throw new DavitError("too_many", `this tab already has ${MAX_OPEN_CALLS} pending requests`, {
         hint: "reload the page",
       });
-    if (call.kind === "deploy") return await deploy(call.upload);
+    if (call.kind === "deploy") return await (await import("./deploy.ts")).deployUpload(this.#upstream, call.upload);
     if (call.kind === "shell") return await this.#runShell(call, openCall);
     if (call.kind === "ask" && REQUEST_ROUTES.includes(call.route))
       return await client(call.route, call.input as never);

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished } from "vitest";
-import { serveApi } from "../../src/api/serve.ts";
+import { type ApiServer, serveApi } from "../../src/api/serve.ts";
 import { createIssuerKey } from "../../src/auth/keys.ts";
 import { createSigner } from "../../src/auth/signer.ts";
 import { createVerifier } from "../../src/auth/verifier.ts";
@@ -17,7 +17,7 @@ import { DavitError } from "../../src/core/model/errors.ts";
 import type { Role } from "../../src/core/model/records.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import type { Log } from "../../src/ports/log.ts";
-import type { Signer } from "../../src/ports/signer.ts";
+import type { Signer, Verifier } from "../../src/ports/signer.ts";
 import { createSystemClock } from "../../src/system/clock.ts";
 import { createTestBackend, type TestBackend } from "../fakes/backend.ts";
 
@@ -26,6 +26,8 @@ export type Serving = {
   readonly socketPath: string;
   readonly url: string;
   readonly signer: Signer;
+  readonly verifier: Verifier;
+  readonly api: ApiServer;
   /** The owner's client, over the socket. */
   readonly client: DavitClient;
   /** Lines that the API logged as errors. */
@@ -80,7 +82,7 @@ export async function serve(
   };
   const clientOf = async (role: Role, stack?: string): Promise<DavitClient> =>
     createClient({ kind: "url", url, token: await tokenOf(role, stack) });
-  return { backend, socketPath, url, signer, client, errors, clientOf, tokenOf };
+  return { backend, socketPath, url, signer, verifier, api: listening, client, errors, clientOf, tokenOf };
 }
 
 /** Waits until a condition is true. Streams need a moment of real time. */

@@ -3,7 +3,8 @@
 
 import { type Browser, chromium, type Locator, type Page } from "playwright-core";
 
-export async function startChromium(): Promise<Browser> {
+/** Names that end in .test resolve to `testAddress`. */
+export async function startChromium(testAddress = "127.0.0.1"): Promise<Browser> {
   const executablePath = process.env["CHROMIUM"] ?? Bun.which("chromium");
   if (executablePath === null)
     throw new Error("there is no chromium: run npm test as root, or set CHROMIUM to its path");
@@ -14,7 +15,7 @@ export async function startChromium(): Promise<Browser> {
       "--disable-gpu",
       "--disable-quic",
       "--no-proxy-server",
-      "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+      `--host-resolver-rules=MAP *.test ${testAddress}, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1`,
     ],
   });
 }
@@ -27,7 +28,7 @@ export type Visit = {
 
 /** Opens a link in a new browser profile. */
 export async function visit(browser: Browser, link: string): Promise<Visit> {
-  const context = await browser.newContext({ viewport: { width: 1_280, height: 800 } });
+  const context = await browser.newContext({ viewport: { width: 1_280, height: 800 }, ignoreHTTPSErrors: true });
   context.setDefaultTimeout(60_000);
   const faults: string[] = [];
   context.on("weberror", (error) => faults.push(String(error.error().stack)));

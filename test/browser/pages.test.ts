@@ -1,16 +1,14 @@
 // Tests that every dashboard page is accessible and no wider than the window, at four sizes and in dark mode. Saves a
 // screenshot of each page in dist/screenshots.
 
-import { join } from "node:path";
 import axe from "axe-core";
-import type { Page } from "playwright-core";
 import { expect, test } from "vitest";
 import { expectText, navigate, terminalOf } from "./chromium.ts";
 import { addResources } from "./resources.ts";
+import { expectUsable } from "./screenshots.ts";
 import { createShopOpener } from "./shop.ts";
 
 const openShop = createShopOpener();
-const SCREENSHOTS = join(import.meta.dirname, "..", "..", "dist", "screenshots");
 /** Maps each path to a text that appears when the page has loaded. */
 const PAGES = {
   "": "shop_mail does not run",
@@ -45,20 +43,6 @@ const DIALOGS = {
   "secret-dialog": ["secrets", "Create secret", "from a file"],
   "restore-dialog": ["volumes/shop_data", "Restore", "stale data"],
 } as const;
-
-async function expectUsable(page: Page, name: string): Promise<void> {
-  await page.screenshot({ path: join(SCREENSHOTS, `${name}.png`), caret: "initial" });
-  const violations = await page.evaluate<readonly axe.Result[]>(
-    `axe.run({ iframes: false, preload: false, resultTypes: ["violations"] }).then((all) => all.violations)`,
-  );
-  expect
-    .soft(
-      violations.map(({ id, nodes }) => `${id}: ${nodes[0]?.html} ${nodes[0]?.failureSummary}`),
-      name,
-    )
-    .toEqual([]);
-  expect.soft(await page.evaluate("document.documentElement.scrollWidth - innerWidth"), name).toBe(0);
-}
 
 test.each([
   ["desktop", "light", 1_280, 800],

@@ -4,7 +4,7 @@
 import { Duplex } from "node:stream";
 import type { Browser, Locator } from "playwright-core";
 import { afterAll, beforeAll, expect, onTestFinished } from "vitest";
-import { deployUpload } from "../../src/cli/dashboard-deploy.ts";
+import { deployUpload } from "../../src/dashboard/deploy.ts";
 import type { Role } from "../../src/core/model/records.ts";
 import { encodeExecFrame, EXEC_FRAME } from "../../src/core/protocol/exec-frames.ts";
 import { ownCertificate } from "../api/populate-cluster.ts";
@@ -65,13 +65,16 @@ async function populateShop({ backend, client }: Serving): Promise<void> {
   for (const name of ["n1", "n2", "n3", "n4"]) model.node(name);
   model.missing.add("mailer:1.O");
   await client("PUT /v1/certificates/{name}", { name: "mine", body: ownCertificate() });
-  await deployUpload(new Harness({ client }).context(), {
-    name: "shop",
-    compose: COMPOSE,
-    variables: "",
-    files: [],
-    confirmed: { index: undefined },
-  });
+  await deployUpload(
+    { client, calendar: new Harness({ client }).context().calendar },
+    {
+      name: "shop",
+      compose: COMPOSE,
+      variables: "",
+      files: [],
+      confirmed: { index: undefined },
+    },
+  );
   backend.run(30_000);
   await backend.recordUsage(15);
   await client("POST /v1/services/{ref}/update", { ref: "shop_api", body: { image: "api:3.2" } });

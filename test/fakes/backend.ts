@@ -91,6 +91,8 @@ class FakeCluster {
   /** The backups of a volume. */
   snapshotsOf: (volume: string) => readonly { readonly id: string; readonly atMs: number; readonly bytes?: number }[] =
     () => [];
+  /** Whether a node's ingress serves the dashboard. */
+  dashboardStatusOn: Backend["dashboardStatusOf"] = () => ({ state: "serving" });
   /** The traffic statistics of a node's ingress. */
   figuresOf: (node: NodeId) => NodeTrafficStats = () => [];
   /** The access log of a node's ingress. */
@@ -231,6 +233,7 @@ class FakeCluster {
         accessLog: async ({ id }, { service }, onLine) => {
           for (const line of this.accessLinesOf(id, service)) onLine({ ...line, attempt: 1 });
         },
+        dashboardTunnel: async () => new PassThrough(),
         measurePeer: async (_node, peer) => this.measureOf(peer),
       },
       volumes: {
@@ -327,6 +330,7 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
     hasher,
     nextRunTime: createCalendar(),
     auditLog: refusals,
+    dashboardStatusOf: (id) => around.dashboardStatusOn(id),
     controllers: () => [refusals.status(), usage.status()],
     storage: () => storageController.storageStatus(),
     backup: createBackups({ snapshot: copy, secretKey, queue, chain, clock }),

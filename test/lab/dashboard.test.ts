@@ -1,14 +1,16 @@
 // Tests the built binary's dashboard in a browser with real hosts: fixing a failing service, then an update and a
-// rollback.
+// rollback, and a colleague's login through the ingress.
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import type { Browser } from "playwright-core";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import type { AuditView } from "../../src/contract/system.ts";
 import { submitDialog, expectText, navigate, startChromium, terminalOf, visit } from "../browser/chromium.ts";
 import { BINARY, type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
 import { serialOf } from "./ingress-callers.ts";
 import { testLab } from "./lab.ts";
+import { mustRun } from "./run-command.ts";
 
 const lab = testLab();
 let cluster: Cluster;
@@ -18,7 +20,7 @@ let link: string;
 
 beforeAll(async () => {
   cluster = await sharedCluster(lab);
-  browser = await startChromium();
+  browser = await startChromium(lab.ip("n2"));
   const child = spawn(BINARY, ["dashboard", "--no-open"], {
     cwd: "/",
     env: cluster.coordinator.environment,
@@ -87,5 +89,41 @@ test("in the dashboard a user deploys, fixes a service, reads logs, uses a shell
   await navigate(page, "certificates");
   await submitDialog(page.getByRole("row", { name: "dashboard.test" }), "Renew");
   await waitUntil("another certificate is served", 60_000, async () => (await serial()) !== before);
+  expect(faults).toEqual([]);
+});
+
+test("a colleague reaches the dashboard through the ingress, stays logged in over a restart, and loses it with the token", async () => {
+  const { coordinator } = cluster;
+  const host = "davit.test";
+  await coordinator.must(["dashboard", "enable", host]);
+  onTestFinished(async () => void (await coordinator.must(["dashboard", "disable"])));
+  const invitation = await coordinator.must(["dashboard", "invite", "ann", "--role", "deployer", "--stack", "shop"]);
+  const { page, faults } = await visit(browser, invitation.trim());
+  await page.getByRole("button", { name: "Log in" }).click();
+  await expectText(page.getByRole("banner"), "ann: deployer of shop · live");
+  await navigate(page, "deploy");
+  await page.getByLabel("Compose file").fill(COMPOSE.replace("dashboard.test", `${host}, path: /session`));
+  await page.getByRole("button", { name: "Show the plan" }).click();
+  await expectText(page.getByRole("main"), "the dashboard needs this host name");
+
+  await coordinator.kill();
+  await expectText(page.getByRole("alert"), "last known state");
+  await coordinator.start();
+  await expectText(page.getByRole("banner"), "live");
+  await coordinator.must(["token", "revoke", "ann"]);
+  await expectText(page.getByRole("main"), "Log in to davit");
+
+  // The client cannot choose the address by which its failures are counted.
+  const resolve = `${host}:443:${lab.ip("n2")}`;
+  const guess = ["-ks", "--noproxy", "*", "--resolve", resolve, "-H", `origin: https://${host}`, "-d", "guess"];
+  await mustRun(["curl", ...guess, "-H", "x-forwarded-for: 192.0.2.1", `https://${host}/session/login`]);
+  const logins = (await coordinator.get<readonly AuditView[]>("/v1/audit")).filter(
+    ({ action }) => action === "dashboard.login",
+  );
+  const subject = lab.registry.split(":")[0];
+  expect(logins).toMatchObject([
+    { actor: "ann", outcome: "ok", subject },
+    { outcome: "refused", subject },
+  ]);
   expect(faults).toEqual([]);
 });

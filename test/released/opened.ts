@@ -97,6 +97,7 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
     coordinator,
     usage: modelMeter({ ...coordinator.context, worldOf: (state) => coordinator.worldOf(state) }),
     controllers: () => [],
+    dashboardStatusOf: () => ({ state: "pending" }),
     storage: () => ({ hostName: "manager", dataDir, disk: undefined, writeError: undefined }),
     joins: nowhere,
     upgrades: nowhere,

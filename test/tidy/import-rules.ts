@@ -29,7 +29,7 @@ export const IMPORT_RULES: Readonly<Record<string, readonly string[]>> = {
   client: BELOW_ADAPTERS,
   dashboard: [...BELOW_ADAPTERS, "client", "compose"],
   cli: [...BELOW_ADAPTERS, "client", "compose", "dashboard", "kubernetes", "ssh", "images"],
-  coordinator: [...BELOW_ADAPTERS, "store", "ssh", "auth", "certificates", "api", "images"],
+  coordinator: [...BELOW_ADAPTERS, "store", "ssh", "auth", "certificates", "api", "images", "dashboard"],
   "workers/agent": [...BELOW_ADAPTERS, "auth", "images"],
   "workers/store": [...BELOW_ADAPTERS, "store", "migrations"],
   main: ["coordinator", "cli", "workers/agent"],

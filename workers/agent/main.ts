@@ -24,6 +24,7 @@ import { dial } from "./dial.ts";
 import { DockerEngine } from "./engine/docker-engine.ts";
 import { DockerVolumes } from "./engine/docker-volumes.ts";
 import { FunctionEngine } from "./engine/function-engine.ts";
+import { DashboardTunnel } from "./http/dashboard-tunnel.ts";
 import { resolveImage } from "./http/images.ts";
 import { createImages } from "./images/create-images.ts";
 import type { NodeImages } from "./images/node-images.ts";
@@ -44,6 +45,7 @@ import type { PoolLimits } from "./tasks/reconciler.ts";
 import { Activator } from "./network/activator/activator.ts";
 import { ServiceActivity } from "./network/activator/service-activity.ts";
 import { createIngress } from "./network/ingress/create-ingress.ts";
+import { DASHBOARD_SOCKET } from "./network/ingress/dashboard-backend.ts";
 import type { IngressController } from "./network/ingress/ingress-controller.ts";
 import { ensureMeshKey } from "./network/mesh-key.ts";
 import { DnsController } from "./network/dns/dns-controller.ts";
@@ -134,8 +136,10 @@ async function serve(paths: AgentPaths): Promise<number> {
   const groupId = groupIdOf("davit");
   const control = listenForControl(`${paths.runtimeDir}/control.sock`, groupId, (stream) => core.accept(stream));
   const volumeHost = { ...paths, ...priorityControl(core), volumes, clock: core.clock, clusterId: config.clusterId };
+  const proxyGroupId = (): number | undefined => groupIdOf("haproxy");
+  const dashboard = new DashboardTunnel({ socketPath: DASHBOARD_SOCKET, proxyGroupId, ingress });
   // The HTTP socket is called "bulk" because it carries large transfers, such as logs and images.
-  const bulkContext = { core, engine, ingress, images, volumes, volumeHost, volumeStore };
+  const bulkContext = { core, dashboard, engine, ingress, images, volumes, volumeHost, volumeStore };
   const httpServer = await serveBulk(`${paths.runtimeDir}/agent.sock`, groupId, bulkContext);
   const stopRequest = stopSignal(systemd, core);
   systemd.ready();

@@ -8,7 +8,7 @@ import { createVolumeFinder, hasComposeFile, readCompose } from "../compose-file
 import { type CliContext, printInfo } from "../context.ts";
 import { buildImages } from "../stack/build.ts";
 import { withOnlyServices } from "../stack/deploy-arguments.ts";
-import { withSourceLocations } from "../stack/error-locations.ts";
+import { withSourceLocations } from "../../compose/error-locations.ts";
 import { readSecrets } from "../stack/secrets.ts";
 import { findProject, findService, findServices, type ProjectFlags, toComposeFlags } from "./project.ts";
 

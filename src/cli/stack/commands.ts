@@ -47,7 +47,7 @@ import {
   waitUnlessDetached,
 } from "../wait.ts";
 import { checkDeployArguments, COMPOSE_UP_FLAGS, type ComposeUpFlags, withOnlyServices } from "./deploy-arguments.ts";
-import { withSourceLocations } from "./error-locations.ts";
+import { withSourceLocations } from "../../compose/error-locations.ts";
 import { buildImages, describeUnbuiltImages } from "./build.ts";
 import { readGitSource } from "./git-source.ts";
 import { withoutUnsupportedFields } from "./older-coordinator.ts";

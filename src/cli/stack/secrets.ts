@@ -3,7 +3,7 @@
 // coordinator.
 
 import { spawn } from "node:child_process";
-import type { SecretSource } from "../../compose/spec/secrets.ts";
+import { type SecretSource, toStackSecret } from "../../compose/spec/secrets.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { secretValueProblem } from "../../core/model/secret.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
@@ -25,8 +25,7 @@ export async function readSecrets(
     const bytes = await readSecretValue(context, source);
     const problem = secretValueProblem(bytes);
     if (problem !== undefined) throw secretReadError(source, `its value ${problem}`, "check the program's output");
-    const labels = Object.keys(source.labels).length === 0 ? {} : { labels: source.labels };
-    secrets.push({ name: source.name, ...labels, data: Buffer.from(bytes).toString("base64") });
+    secrets.push(toStackSecret(source, bytes));
   }
   return secrets;
 }

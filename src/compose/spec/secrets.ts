@@ -1,6 +1,7 @@
 // Reads the top-level `secrets` and their uses in services. Values from plain files and variables are read here. Values
 // that need a command or decryption are read later, at deploy time. A secret is read only if a service uses it.
 
+import type { StackSpec } from "../../contract/service-spec.ts";
 import type { SecretMount } from "../../core/model/mounts.ts";
 import { secretValueProblem } from "../../core/model/secret.ts";
 import type { ContainerSpec, Labels } from "../../core/model/service-spec.ts";
@@ -202,4 +203,12 @@ export function detectDecrypter(bytes: Uint8Array): Decrypter | undefined {
   const text = Buffer.from(bytes).toString("latin1");
   if (AGE_HEADERS.some((header) => text.startsWith(header))) return "age";
   return text.includes(SOPS_VALUE) && SOPS_METADATA.test(text) ? "sops" : undefined;
+}
+
+/** Returns a secret with its value, as the API takes it. */
+export function toStackSecret(
+  { name, labels }: SecretSource,
+  value: Uint8Array,
+): NonNullable<StackSpec["secrets"]>[number] {
+  return { name, ...(Object.keys(labels).length === 0 ? {} : { labels }), data: Buffer.from(value).toString("base64") };
 }

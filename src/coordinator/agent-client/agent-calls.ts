@@ -41,6 +41,8 @@ export type AgentCalls = {
   exec(node: Node, taskId: string, query: ExecQuery): Promise<Duplex>;
   /** Like `exec`, for `davit run`, `cp` and `port-forward`. */
   taskStream(node: Node, taskId: string, request: TaskStreamRequest): Promise<Duplex>;
+  /** Opens the tunnel for the dashboard's connections. Rejects with `not_found` if the agent is too old. */
+  dashboardTunnel(node: Node, host: string): Promise<Duplex>;
   /** Returns the agent's internal state as JSON. */
   state(node: Node): Promise<unknown>;
   /** Returns the ingress traffic statistics of each service on the node. */
@@ -67,6 +69,7 @@ export function createAgentCalls(client: AgentClient): AgentCalls {
     logs: (node, taskId, query, onLine, signal) => client.lines(node, "taskLogs", { taskId, query }, onLine, signal),
     exec: (node, taskId, query) => client.frames(node, "exec", { taskId, query }),
     taskStream: (node, taskId, request) => openTaskStream(client, node, taskId, request),
+    dashboardTunnel: (node, host) => client.frames(node, "dashboardTunnel", { query: { host } }),
     state: (node) => client.json(node, "state", {}, STATE_TIMEOUT_MS),
     trafficStats: (node) => client.json(node, "trafficStats", {}, STATS_TIMEOUT_MS),
     usage: (node) => client.json(node, "usage", {}, STATS_TIMEOUT_MS),

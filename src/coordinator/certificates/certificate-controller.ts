@@ -243,5 +243,6 @@ export class CertificateController extends Controller {
 function affectsCertificates(change: Change): boolean {
   if (change.kind === "certificate")
     return change.op === "delete" || classifyCertificate(change.record) === "renewalRequested";
-  return change.kind === "service" || change.kind === "serviceVersion";
+  // The cluster's record holds the host name of the dashboard.
+  return change.kind === "service" || change.kind === "serviceVersion" || change.kind === "cluster";
 }

@@ -2,6 +2,7 @@
 // a hash. A section is rebuilt only if its records have changed, so changing one service of a thousand rebuilds only
 // that service's sections.
 
+import { DASHBOARD_SERVICE_ID, dashboardOf } from "../../core/model/dashboard.ts";
 import { asId, type NodeId, type ServiceId, type TaskId } from "../../core/model/ids.ts";
 import type { Change, Task } from "../../core/model/records.ts";
 import type { IngressRoutes, Routes, RoutesSection } from "../../core/model/routes.ts";
@@ -19,6 +20,7 @@ import {
   buildCertificateSection,
   certificateSectionKey,
   buildChallengeSection,
+  buildDashboardSection,
   buildIngressSection,
   ingressSectionKey,
 } from "../../core/routes/ingress-routes.ts";
@@ -42,6 +44,8 @@ export class RoutesDocuments {
   readonly #log: Log | undefined;
   /** The reasons why ingress routes are not sent, keyed by service ID. */
   readonly #problems = new Map<string, string>();
+  #dashboardHost: string | undefined;
+  #isDashboardDirty = true;
   #isMeshDirty = true;
   #areNetworksDirty = true;
   #sections: Record<string, Section> = {};
@@ -64,6 +68,7 @@ export class RoutesDocuments {
       const id = change.op === "put" ? change.record.id : change.id;
       switch (change.kind) {
         case "cluster":
+          this.#isDashboardDirty = true;
           this.#isMeshDirty = true;
           break;
         case "node":
@@ -101,6 +106,7 @@ export class RoutesDocuments {
   sections(state: State): { readonly version: number; readonly sections: Routes["sections"] } {
     const updates: [string, RoutesSection | undefined][] = [];
     if (this.#isMeshDirty) updates.push([MESH_SECTION_KEY, buildMeshSection(state)]);
+    if (this.#isDashboardDirty) updates.push(this.#dashboardSection(state));
     if (this.#areNetworksDirty) updates.push(...this.#networkSections(state));
     for (const id of this.#dirtyServices) {
       const tasks = [...(this.#tasksByService.get(id) ?? [])].flatMap((taskId) => state.task.get(taskId) ?? []);
@@ -109,6 +115,7 @@ export class RoutesDocuments {
     }
     if (this.#dirtyCertificates.size > 0) updates.push(...this.#certificateSections(state));
     this.#isMeshDirty = false;
+    this.#isDashboardDirty = false;
     this.#areNetworksDirty = false;
     this.#dirtyServices.clear();
     this.#dirtyCertificates.clear();
@@ -176,6 +183,14 @@ export class RoutesDocuments {
       ...[...networksByKey].map(([key, network]): [string, RoutesSection] => [key, buildNetworkSection(network)]),
       ...removedKeys.map((key): [string, undefined] => [key, undefined]),
     ];
+  }
+
+  /** Also marks all services as dirty if the host name has changed, because their routes must leave it out. */
+  #dashboardSection(state: State): [string, RoutesSection | undefined] {
+    const host = dashboardOf(state)?.host;
+    if (host !== this.#dashboardHost) for (const id of state.service.keys()) this.#dirtyServices.add(id);
+    this.#dashboardHost = host;
+    return [ingressSectionKey(DASHBOARD_SERVICE_ID), buildDashboardSection(state)];
   }
 
   /**

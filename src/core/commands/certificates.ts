@@ -4,6 +4,7 @@
 import type { Certificate } from "../model/certificate.ts";
 import { DavitError } from "../model/errors.ts";
 import { certificateName, coversHost, hostProblem } from "../model/ingress.ts";
+import { allRoutes } from "../facts/ingress.ts";
 import { closestMatch } from "../model/closest-match.ts";
 import type { Service } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
@@ -115,7 +116,10 @@ export function setMaintenance(input: ServiceRef & { readonly isOn: boolean }): 
 }
 
 /** Returns an error for each route whose certificate does not exist or does not cover its host. */
-export function validateCertificateReferences(specs: readonly ServiceSpec[], state: State): readonly ValidationError[] {
+export function validateCertificateReferences(
+  specs: readonly Pick<ServiceSpec, "name" | "ingress">[],
+  state: State,
+): readonly ValidationError[] {
   return specs.flatMap(({ name, ingress = [] }) =>
     ingress.flatMap(({ host, path, tls }) => {
       if (typeof tls === "string") return [];
@@ -137,12 +141,9 @@ export function validateCertificateReferences(specs: readonly ServiceSpec[], sta
 type CertificateUse = { readonly service: string; readonly host: string; readonly isExplicit: boolean };
 
 function routesUsing(state: State, name: string): readonly CertificateUse[] {
-  return [...state.service.values()].flatMap((service) => {
-    const spec = state.serviceVersion.get(versionKey(service.id, service.version))?.spec;
-    return (spec?.ingress ?? [])
-      .filter((route) => certificateName(route) === name)
-      .map(({ host, tls }) => ({ service: service.name, host, isExplicit: typeof tls !== "string" }));
-  });
+  return allRoutes(state)
+    .filter(({ route }) => certificateName(route) === name)
+    .map(({ owner, route: { host, tls } }) => ({ service: owner, host, isExplicit: typeof tls !== "string" }));
 }
 
 function findCertificate(state: State, verb: string, name: string): Certificate {

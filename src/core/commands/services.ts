@@ -8,8 +8,11 @@ import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 import { specHashes } from "../model/spec-hash.ts";
 import type { ServicePatch } from "../../contract/services.ts";
 import { withoutSleep, desiredReplicas } from "../model/scale.ts";
-import type { State } from "../model/world.ts";
+import { type State, versionKey } from "../model/world.ts";
 import { dependentsToRestart } from "./checks/check-dependencies.ts";
+import { dashboardOf } from "../model/dashboard.ts";
+import { findDashboardConflicts } from "./checks/check-ingress.ts";
+import { throwIfInvalid } from "./checks/validation-error.ts";
 import { definitePortConflict, checkReplicas, checkService } from "./checks/check-spec.ts";
 import { type Command, type CommandContext, type CommandOutcome, unchanged } from "./command.ts";
 import { describeMode, describeSpecChange, joinDifferences } from "./stacks/describe-change.ts";
@@ -163,6 +166,11 @@ export function rollbackService(input: ServiceRef & { readonly targetVersion?: n
         hint: `available versions: ${storedVersions.join(", ")}. Choose one with --to`,
       });
     }
+    const targetSpec = state.serviceVersion.get(versionKey(service.id, targetVersion))?.spec;
+    throwIfInvalid(
+      `roll back ${service.name}`,
+      findDashboardConflicts(targetSpec ? [targetSpec] : [], dashboardOf(state)),
+    );
     return revertToVersion(state, service, targetVersion, context);
   };
 }

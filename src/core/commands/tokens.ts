@@ -88,8 +88,13 @@ export function revokeToken(ref: string): Command<UserToken> {
  */
 export function resolveToken(state: State, ref: string, nowMs: number): UserToken {
   const tokens = [...state.userToken.values()];
-  const isActive = (token: UserToken): boolean => token.revokedAtMs === undefined && token.expiresAtMs > nowMs;
-  return tokens.find((token) => token.name === ref && isActive(token)) ?? findByNameOrId("token", tokens, ref);
+  return (
+    tokens.find((token) => token.name === ref && isActiveToken(token, nowMs)) ?? findByNameOrId("token", tokens, ref)
+  );
+}
+
+export function isActiveToken(token: UserToken, nowMs: number): boolean {
+  return token.revokedAtMs === undefined && token.expiresAtMs > nowMs;
 }
 
 function tokenEvent(

@@ -1,9 +1,10 @@
 // Decides which certificates the cluster needs, and which to obtain, renew or delete now. The host names come from the
-// ingress routes of services. Certificates supplied by users (source "own") are never changed. Pure.
+// ingress routes. Certificates supplied by users (source "own") are never changed. Pure.
 
+import { allRoutes } from "../facts/ingress.ts";
 import { type Certificate } from "../model/certificate.ts";
 import { isPublicName } from "../model/ingress.ts";
-import { type State, versionKey } from "../model/world.ts";
+import type { State } from "../model/world.ts";
 
 export type RequiredCertificate = { readonly name: string; readonly source: "acme" | "internal" };
 
@@ -36,14 +37,11 @@ const LATEST_RENEWAL_FRACTION = 9 / 10;
  */
 export function neededCertificates(state: State): ReadonlyMap<string, RequiredCertificate> {
   const requirements = new Map<string, RequiredCertificate>();
-  for (const service of state.service.values()) {
-    const spec = state.serviceVersion.get(versionKey(service.id, service.version))?.spec;
-    for (const { host, tls } of spec?.ingress ?? []) {
-      if (tls !== "auto" && tls !== "internal") continue;
-      const source = tls === "auto" && isPublicName(host) ? "acme" : "internal";
-      // If two routes of one host request different sources, a public authority satisfies both.
-      if (requirements.get(host)?.source !== "acme") requirements.set(host, { name: host, source });
-    }
+  for (const { host, tls } of allRoutes(state).map(({ route }) => route)) {
+    if (tls !== "auto" && tls !== "internal") continue;
+    const source = tls === "auto" && isPublicName(host) ? "acme" : "internal";
+    // If two routes of one host request different sources, a public authority satisfies both.
+    if (requirements.get(host)?.source !== "acme") requirements.set(host, { name: host, source });
   }
   return requirements;
 }

@@ -32,6 +32,7 @@ import type {
 import type { VolumeBackup } from "./volume-backup.ts";
 import type { VolumeReplica } from "./volume-replica.ts";
 import type { StagingLeftover } from "./staging-volume.ts";
+import type { DashboardSettings, Invitation } from "./dashboard.ts";
 import type { UncheckedHost, VolumePin } from "./volume-pin.ts";
 import type { VolumeTransfer } from "./volume-transfer.ts";
 
@@ -70,6 +71,8 @@ export type Cluster = {
   readonly stagingLeftovers?: readonly StagingLeftover[];
   /** Sorted by name. */
   readonly notificationChannels?: readonly NotificationChannel[];
+  /** Present while the ingress serves the dashboard. */
+  readonly dashboard?: DashboardSettings;
 };
 
 export const DEFAULT_MESH_PORT = 51_820;
@@ -472,6 +475,10 @@ export type UserToken = {
   readonly createdAtMs: WallMs;
   readonly expiresAtMs: WallMs;
   readonly revokedAtMs?: WallMs;
+  /** The unused invitation link to the dashboard. */
+  readonly invitation?: Invitation;
+  /** The digests of the token's dashboard sessions, oldest first. */
+  readonly sessions?: readonly string[];
 };
 
 /** One of the cluster's signing keys. The private key is stored encrypted. The record's ID is the JWK's `kid`. */

@@ -78,6 +78,8 @@ type Messages = {
   attach: { request: { taskId: string; query: Pick<ExecQuery, "cols" | "rows"> }; frames: true };
   /** Opens a TCP connection to the task's container, on the port given in the query. */
   connect: { request: { taskId: string; query: { readonly port: string } }; frames: true };
+  /** Carries the connections to the dashboard at this host name from the node to the coordinator. See tunnel.ts. */
+  dashboardTunnel: { request: { query: { readonly host: string } }; frames: true };
   /** The agent's debug state. It is only for humans to read, so it has no fixed fields. */
   state: { request: object; json: object };
   peers: { request: { query: { readonly peer: string; readonly stream: Flag } }; json: PeerMeasurement };
@@ -131,6 +133,7 @@ export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   exec: { method: "POST", path: "/v1/tasks/{taskId}/exec", scope: "agent:exec" },
   attach: { method: "POST", path: "/v1/tasks/{taskId}/attach", scope: "agent:exec" },
   connect: { method: "POST", path: "/v1/tasks/{taskId}/connect", scope: "agent:exec" },
+  dashboardTunnel: { method: "POST", path: "/v1/ingress/dashboard", scope: "agent:host" },
   state: { method: "GET", path: "/v1/state", scope: "agent:observe" },
   peers: { method: "GET", path: "/v1/peers", scope: "agent:observe" },
   trafficStats: { method: "GET", path: "/v1/ingress/figures", scope: "agent:observe" },

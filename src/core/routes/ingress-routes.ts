@@ -4,6 +4,7 @@
 
 import type { ServiceId } from "../model/ids.ts";
 import type { Certificate } from "../model/certificate.ts";
+import { DASHBOARD_SERVICE_ID, dashboardOf, dashboardRoute } from "../model/dashboard.ts";
 import { withKnownPages } from "../model/ingress.ts";
 import type { CertificateRoutes, ChallengeRoutes, IngressRoutes } from "../model/routes.ts";
 import { type State, versionKey } from "../model/world.ts";
@@ -33,7 +34,20 @@ export function buildIngressSection(state: State, serviceId: ServiceId): Ingress
     service === undefined ? undefined : state.serviceVersion.get(versionKey(serviceId, service.version))?.spec;
   if (service === undefined || spec?.ingress === undefined || spec.ingress.length === 0) return undefined;
   const { name, maintenance = false } = service;
-  return { kind: "ingress", serviceId, name, maintenance, routes: spec.ingress.map(withKnownPages) };
+  // Commands refuse routes at the dashboard's host name, but an automatic rollback or a restore can bring one back.
+  const routes = spec.ingress.filter(({ host }) => host !== dashboardOf(state)?.host).map(withKnownPages);
+  return { kind: "ingress", serviceId, name, maintenance, routes };
+}
+
+/**
+ * Returns the dashboard's ingress section, or undefined if it is disabled. Older agents take it for a service without
+ * tasks, and answer 503.
+ */
+export function buildDashboardSection(state: State): IngressRoutes | undefined {
+  const settings = dashboardOf(state);
+  if (settings === undefined) return undefined;
+  const serviceId = DASHBOARD_SERVICE_ID;
+  return { kind: "ingress", serviceId, name: serviceId, maintenance: false, routes: [dashboardRoute(settings)] };
 }
 
 /**

@@ -3,7 +3,7 @@
 import { type FunctionComponent, render, type VNode } from "preact";
 import { useEffect } from "preact/hooks";
 import { displayName } from "../model/stacks.ts";
-import { Dialogs } from "./dialog.tsx";
+import { Dialogs, toastStore } from "./dialog.tsx";
 import {
   clusterStore,
   isAdmin,
@@ -16,7 +16,7 @@ import {
 import { Nodes } from "./nodes.tsx";
 import { Overview } from "./overview.tsx";
 import { actorName, FailureNotice, href, lazy, NotFound, type PageProps, titleOf } from "./components.tsx";
-import { logIn } from "./socket.ts";
+import { IS_SHARED, logIn, logOut } from "./socket.ts";
 import { Store, useStore } from "./store.ts";
 import { Tasks } from "./tasks.tsx";
 
@@ -61,6 +61,8 @@ const PAGES: readonly Page[] = [
   },
 ];
 const LOGIN_PREFIX = "#login=";
+const INVITATION_PREFIX = "#invitation=";
+const Login = lazy("the login", async () => (await import("./login.tsx")).Login);
 
 const pathStore = new Store<readonly string[]>([]);
 
@@ -80,6 +82,7 @@ function App(): VNode {
   const subject = task === undefined ? titleOf(path, name) : displayName(task);
   const title = `${problemCount > 0 ? `(${problemCount}) ` : ""}${subject || (page?.title ?? "Not found")} · davit`;
   useEffect(() => void (document.title = title), [title]);
+  if (IS_SHARED && connectionError?.code === "unauthenticated") return <Login />;
   return (
     <>
       <header>
@@ -104,6 +107,7 @@ function App(): VNode {
             {caller?.stack && ` of ${caller.stack}`} · {connectionError === undefined ? "live" : "not connected"}
           </span>
         )}
+        {cluster && IS_SHARED && <LogoutButton />}
       </header>
       <main tabIndex={-1}>
         {cluster === undefined && (
@@ -126,6 +130,11 @@ function App(): VNode {
   );
 }
 
+function LogoutButton(): VNode {
+  const showFailure = (): void => toastStore.set("Not logged out: the coordinator does not answer");
+  return <button onClick={() => void logOut().catch(showFailure)}>Log out</button>;
+}
+
 function currentPath(): readonly string[] {
   try {
     return location.hash.slice(2).split("/").map(decodeURIComponent);
@@ -135,7 +144,7 @@ function currentPath(): readonly string[] {
 }
 
 function handleHashChange(): void {
-  if (location.hash.startsWith(LOGIN_PREFIX)) return location.reload();
+  if ([LOGIN_PREFIX, INVITATION_PREFIX].some((prefix) => location.hash.startsWith(prefix))) return location.reload();
   const [previousPath, path] = [pathStore.value, currentPath()];
   pathStore.set(path);
   if (previousPath[0] === path[0] && previousPath[1] === path[1]) return;
@@ -150,12 +159,16 @@ function focusFilterOnSlash(event: KeyboardEvent): void {
   document.querySelector<HTMLElement>("[type=search]")?.focus();
 }
 
-if (location.hash.startsWith(LOGIN_PREFIX)) {
-  await logIn(location.hash.slice(LOGIN_PREFIX.length));
+if (!IS_SHARED && location.hash.startsWith(LOGIN_PREFIX)) {
+  await logIn(location.hash.slice(LOGIN_PREFIX.length)).catch(() => undefined);
   history.replaceState(null, "", "#/");
 }
 pathStore.set(currentPath());
 addEventListener("hashchange", handleHashChange);
 addEventListener("keydown", focusFilterOnSlash);
-render(<App />, document.body);
-void keepWatching();
+if (location.hash.startsWith(INVITATION_PREFIX)) {
+  render(<Login invitation={location.hash.slice(INVITATION_PREFIX.length)} />, document.body);
+} else {
+  render(<App />, document.body);
+  void keepWatching();
+}

@@ -1,14 +1,18 @@
-// Implements the browser's side of the login and of the WebSocket to `davit dashboard` (see ../protocol.ts).
+// Implements the browser's side of the login and of the WebSocket to the dashboard's server (see ../protocol.ts).
 
 import type { ResponseOf, RouteInput } from "../../contract/api.ts";
 import type { RequestRoute, Call, CallControl, Failure, StreamRoute, ServerMessage } from "../protocol.ts";
 
 const SESSION_KEY_NAME = "davit-key";
-const CONNECTION_LOST: Failure = {
-  code: "unavailable",
-  message: "lost the connection to davit dashboard",
-  hint: "if the command has ended, run it again and open its link",
-};
+/** True if the coordinator serves this page through the ingress. `davit dashboard` serves it over HTTP. */
+export const IS_SHARED = location.protocol === "https:";
+const CONNECTION_LOST: Failure = IS_SHARED
+  ? { code: "unavailable", message: "lost the connection to the coordinator" }
+  : {
+      code: "unavailable",
+      message: "lost the connection to davit dashboard",
+      hint: "if the command has ended, run it again and open its link",
+    };
 const LOGGED_OUT: Failure = {
   code: "unauthenticated",
   message: "this browser is not logged in",
@@ -20,23 +24,39 @@ let lastId = 0;
 let socket: WebSocket | undefined;
 
 /**
- * Exchanges the one-time code in a login link for a session key. If the code was already used, the browser keeps any
+ * Exchanges a token, or the secret of a link, for a session key. Rejects with a Failure; the browser then keeps any
  * session key that it has.
  */
-export async function logIn(code: string): Promise<void> {
-  const response = await fetch("/session/login", { method: "POST", body: code }).catch(() => undefined);
-  if (response?.ok === true) localStorage.setItem(SESSION_KEY_NAME, await response.text());
+export async function logIn(secret: string): Promise<void> {
+  const response = await post("login", secret);
+  if (!response.ok) throw await response.json().catch(() => CONNECTION_LOST);
+  localStorage.setItem(SESSION_KEY_NAME, await response.text());
+}
+
+/** Ends the session and reloads the page. Rejects with a Failure if the session may still be active. */
+export async function logOut(): Promise<void> {
+  const response = await post("logout");
+  if (!response.ok && response.status !== 401) throw CONNECTION_LOST;
+  localStorage.removeItem(SESSION_KEY_NAME);
+  location.reload();
+}
+
+function sessionKey(): string {
+  return localStorage.getItem(SESSION_KEY_NAME) ?? "";
+}
+
+function post(action: "login" | "logout" | "check", body = ""): Promise<Response> {
+  const headers = { [SESSION_KEY_NAME]: sessionKey() };
+  return fetch(`/session/${action}`, { method: "POST", headers, body }).catch(() => Promise.reject(CONNECTION_LOST));
 }
 
 /** Opens the WebSocket unless it is already open. Rejects with a Failure. */
 export async function connect(): Promise<void> {
   if (socket !== undefined) return;
-  const key = localStorage.getItem(SESSION_KEY_NAME) ?? "";
-  const response = await fetch("/session/check", { method: "POST", headers: { [SESSION_KEY_NAME]: key } }).catch(() =>
-    Promise.reject(CONNECTION_LOST),
-  );
-  if (!response.ok) throw LOGGED_OUT;
-  const newSocket = new WebSocket(`ws://${location.host}/session/socket`, key);
+  const response = await post("check");
+  // The ingress answers 503 while the coordinator restarts, and the session is still valid afterwards.
+  if (!response.ok) throw response.status === 401 ? LOGGED_OUT : CONNECTION_LOST;
+  const newSocket = new WebSocket(`${IS_SHARED ? "wss" : "ws"}://${location.host}/session/socket`, sessionKey());
   newSocket.onmessage = ({ data }: MessageEvent<string>) => {
     const message = JSON.parse(data) as ServerMessage;
     pendingCalls.get(message.id)?.(message);

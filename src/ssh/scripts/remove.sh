@@ -95,7 +95,7 @@ remove_leftovers() {
 
 uninstall() {
   tear_down "$1"
-  rm -rf "$UNIT_FILE" "$SESSIONS_FILE" "$STATE_DIR" "$RUNTIME_DIR" "$CONFIG_DIR" /run/davit-bootstrap
+  rm -rf "$UNIT_FILE" "$SESSIONS_FILE" "$STATE_DIR" "$RUNTIME_DIR" "$CONFIG_DIR" /run/davit-bootstrap /run/davit-dashboard.sock
   rmdir "${SESSIONS_FILE%/*}" 2>/dev/null
   for file in /etc/systemd/system/*.d/"$PRIORITY_FILE"; do
     rm -f "$file"

@@ -43,6 +43,22 @@ test("the proxy reloads to add a TCP frontend for the first SNI route, but does 
 });
 
 describe("ingress changes without a reload", () => {
+  test("the dashboard's route leads to the agent's socket, and counts as served once it has its certificate", async () => {
+    const part = newController();
+    const [host, web] = ["davit.test", { routes: [route("a.test")] }];
+    await part.apply(view({ web }));
+    const services = { web, "-dashboard": { routes: [route(host, { tls: "auto" })] } };
+    await part.apply(view(services));
+    expect(await part.servesDashboard(host)).toBe(false);
+    const certificates = [{ kind: "certificate", name: host, hosts: [host], pem: pemFor(host) }] as const;
+    await part.apply(view(services, { certificates }));
+    expect([await part.servesDashboard(host), proxy.reloads, part.error]).toEqual([true, 0, undefined]);
+    expect(files.texts.get("routes.map")).toContain("davit.test/ davit-dashboard|-+r|");
+    await part.apply(view({ web }));
+    expect(await part.servesDashboard(host)).toBe(false);
+    expect(proxy.commands.filter((command) => command.includes("davit-dashboard"))).toEqual([]);
+  });
+
   test("the proxy is started when the first route is added, and stopped when the last route is removed", async () => {
     const part = newController();
     await part.apply(view({}));

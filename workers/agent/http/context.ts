@@ -5,6 +5,7 @@ import type { NodeTrafficStats } from "../../../src/core/model/traffic-stats.ts"
 import type { AttachedContainers, ContainerEngine } from "../../../src/ports/container-engine.ts";
 import type { EngineVolumes } from "../../../src/ports/engine-volumes.ts";
 import type { AgentCore } from "../agent-core.ts";
+import type { DashboardTunnel } from "./dashboard-tunnel.ts";
 import type { NodeImages } from "../images/node-images.ts";
 import type { VolumeHost } from "../volumes/operation.ts";
 import type { VolumeStore } from "../volumes/store/volume-store.ts";
@@ -16,5 +17,6 @@ export type BulkContext = {
   readonly volumes: EngineVolumes;
   readonly volumeHost: VolumeHost;
   readonly volumeStore: VolumeStore;
+  readonly dashboard: Pick<DashboardTunnel, "serve">;
   readonly ingress: { trafficStats(): Promise<NodeTrafficStats> };
 };

@@ -85,6 +85,10 @@ const HANDLERS: {
     format: "frames",
     handle: (context, { taskId, query }, socket, head) => serveConnect(context, taskId, query, socket, head),
   },
+  dashboardTunnel: {
+    format: "frames",
+    handle: ({ dashboard }, { query }, socket) => dashboard.serve(query.get("host") ?? "", socket),
+  },
   state: { format: "json", handle: ({ core }) => debugState(core) },
   peers: { format: "json", isLong: true, handle: ({ core }, { query }) => measurePeers(core, query) },
   trafficStats: { format: "json", handle: ({ ingress }) => ingress.trafficStats() },

@@ -12,6 +12,7 @@ import {
   routeKey,
   tcpProblems,
 } from "../../model/ingress.ts";
+import type { DashboardSettings } from "../../model/dashboard.ts";
 import { isPort } from "../../model/published-port.ts";
 import { isJobMode, type ServiceSpec } from "../../model/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
@@ -117,14 +118,39 @@ function ingressPortConflicts(
   const serviceWithRoutes = allServices.find(({ ingress = [] }) => ingress.length > 0);
   if (serviceWithRoutes === undefined) return [];
   return allServices.flatMap((spec) => {
-    const port = spec.template.ports.find(
-      ({ protocol, published }) =>
-        protocol === "tcp" && published.from === published.to && INGRESS_PORTS.includes(published.from),
-    );
+    const port = publishedIngressPort(spec);
     if (port === undefined || (!stackServices.has(spec) && !stackServices.has(serviceWithRoutes))) return [];
-    const { from } = port.published;
-    const message = `publishes tcp port ${from}, which the ingress routes of ${serviceWithRoutes.name} need on every node`;
+    const message = `publishes tcp port ${port}, which the ingress routes of ${serviceWithRoutes.name} need on every node`;
     const hint = "publish another port, or use an ingress route for this service too";
     return [{ code: "conflict" as const, where: spec.name, message, hint }];
   });
+}
+
+/**
+ * Returns an error for each service that uses the dashboard's host name or the ports of the ingress. The dashboard needs
+ * the whole host name, because a page under any other path could use the sessions of its visitors.
+ */
+export function findDashboardConflicts(
+  specs: readonly ServiceSpec[],
+  dashboard: DashboardSettings | undefined,
+): readonly ValidationError[] {
+  if (dashboard === undefined) return [];
+  return specs.flatMap((spec): ValidationError[] => {
+    const conflict = { code: "conflict", where: spec.name } as const;
+    if (spec.ingress?.some(({ host }) => host === dashboard.host) === true) {
+      const message = `has a route at ${dashboard.host}, but the dashboard needs this host name for itself`;
+      return [{ ...conflict, message, hint: "give the service and the dashboard different host names" }];
+    }
+    const port = publishedIngressPort(spec);
+    if (port === undefined) return [];
+    const message = `publishes tcp port ${port}, which the ingress needs on every node to serve the dashboard`;
+    return [{ ...conflict, message, hint: "publish another port, or use an ingress route for this service" }];
+  });
+}
+
+function publishedIngressPort({ template }: ServiceSpec): number | undefined {
+  return template.ports.find(
+    ({ protocol, published }) =>
+      protocol === "tcp" && published.from === published.to && INGRESS_PORTS.includes(published.from),
+  )?.published.from;
 }

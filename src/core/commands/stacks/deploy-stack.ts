@@ -8,6 +8,8 @@ import type { DeployStepView } from "../../../contract/stacks.ts";
 import type { State } from "../../model/world.ts";
 import { dependentsToRestart, validateDependencies } from "../checks/check-dependencies.ts";
 import { validateCertificateReferences } from "../certificates.ts";
+import { dashboardOf } from "../../model/dashboard.ts";
+import { findDashboardConflicts } from "../checks/check-ingress.ts";
 import { checkStack } from "../checks/check-spec.ts";
 import type { Command, CommandContext } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
@@ -40,7 +42,7 @@ export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret
     const spec = resolveStack(state, desired, secrets, context);
     checkStack(spec, specsOutside(state, spec.name), context);
     const servicesToRestart = dependentsToRestart(spec.services, changedTemplates(state, spec, context));
-    throwIfInvalid(`deploy ${spec.name}`, validateCertificateReferences(spec.services, state));
+    checkRoutes(state, spec);
     const deploy = beginDeployment(state, context, spec, spec.services, servicesToRestart);
     deploy.warnings.push(...deployWarnings(state, spec));
     deploySecrets(deploy, spec.services, secrets);
@@ -69,7 +71,7 @@ export function deployPartOfStack(desired: StackSpec, secrets: readonly Incoming
       .map((service) => specOf(state, service));
     const allServices = [...otherServices, ...spec.services];
     checkPartOfStack(spec, otherServices, specsOutside(state, spec.name), context);
-    throwIfInvalid(`deploy ${spec.name}`, validateCertificateReferences(spec.services, state));
+    checkRoutes(state, spec);
     const deploy = beginDeployment(state, context, spec, allServices, new Set());
     deploy.warnings.push(...serviceWarnings(state, spec.services));
     deploy.steps.push(...secrets.map((secret) => storeSecret(state, secret, spec.name, context, deploy.changeSet)));
@@ -108,6 +110,13 @@ export function prepareOneOff(desired: StackSpec, secrets: readonly IncomingSecr
     for (const volume of spec.volumes) deployVolume(targetFor(state.volume.values(), volume.name), volume);
     return deploy.changeSet.finish(service);
   };
+}
+
+function checkRoutes(state: State, { name, services }: StackSpec): void {
+  throwIfInvalid(`deploy ${name}`, [
+    ...findDashboardConflicts(services, dashboardOf(state)),
+    ...validateCertificateReferences(services, state),
+  ]);
 }
 
 /** Like `checkStack`, but allows dependencies on services that are not deployed yet. */

@@ -12,6 +12,7 @@ import { reasonOf } from "../../../../src/core/model/errors.ts";
 import { needsReload, routeKey } from "../../../../src/core/model/ingress.ts";
 import type { NodeTrafficStats } from "../../../../src/core/model/traffic-stats.ts";
 import { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
+import { DASHBOARD_BACKEND, isDashboardRoute, plannedBackendsOf } from "./dashboard-backend.ts";
 import { IdleConnections } from "./idle-connections.ts";
 import type { IngressFiles } from "./ingress-files.ts";
 import { EMPTY_POOL, type BackendPool, planBackendPool } from "./backend-pool.ts";
@@ -152,6 +153,15 @@ export class IngressController implements NetworkController {
     return stats;
   }
 
+  /** Whether the running proxy has the dashboard's route and certificate. Waits for a change that is being applied. */
+  servesDashboard(host: string): Promise<boolean> {
+    return this.#queue.run(async () => {
+      const certificates = this.#servedView === undefined ? [] : proxyConfig(this.#servedView).certificates;
+      const hasCertificate = certificates.some(({ hosts, pem }) => hosts.includes(host) && pem !== undefined);
+      return hasCertificate && (await this.#proxy.backendOf(routeKey({ host, path: "/" }))) === DASHBOARD_BACKEND;
+    });
+  }
+
   async remove(): Promise<void> {
     this.#reloadTimer?.cancel();
     this.#view = undefined;
@@ -277,7 +287,7 @@ export class IngressController implements NetworkController {
       const pool = await this.#planPool(config);
       const certificateFiles = await this.#writeCertificates(config.certificates);
       const text = renderConfig({ paths, pool, routes: config.routes, hash });
-      const backendOf = new Map(pool.backends.map(({ route, name }) => [route, name]));
+      const backendOf = plannedBackendsOf(pool, config.routes);
       await files.write(ROUTES_MAP, renderMap(routesMap(config.routes, (key) => backendOf.get(key))));
       await files.write(CHALLENGES_MAP, renderMap(challengesMap(config)));
       const target = {
@@ -297,11 +307,13 @@ export class IngressController implements NetworkController {
 
   async #planPool(config: ServableConfig): Promise<BackendPool> {
     const { hash } = this.#context;
-    const requests = config.routes.map((route) => ({
-      key: route.key,
-      input: backendInput(route),
-      servers: route.servers.length,
-    }));
+    const requests = config.routes
+      .filter((route) => !isDashboardRoute(route))
+      .map((route) => ({
+        key: route.key,
+        input: backendInput(route),
+        servers: route.servers.length,
+      }));
     const signatureOf = (input: typeof DEFAULT_BACKEND_INPUT): string => backendSignature(input, hash);
     return planBackendPool(
       await this.#loadPool(),

@@ -1,9 +1,13 @@
 // Plans the HAProxy runtime commands that turn the current servers of an HAProxy process into the desired servers. New
 // servers are enabled before old servers are disabled, and a disabled server finishes its open requests. Pure.
 
+import { DASHBOARD_BACKEND } from "./dashboard-backend.ts";
 import { HTTPS_BACKEND } from "./render-config.ts";
 import type { Connections, RunningServers, ServerSlot } from "./parse-runtime.ts";
 import type { ProxyServer } from "./proxy-config.ts";
+
+/** The backends whose server is a Unix socket and never changes. */
+const FIXED_BACKENDS: ReadonlySet<string> = new Set([HTTPS_BACKEND, DASHBOARD_BACKEND]);
 
 export type ServerCommands = {
   readonly backend: string;
@@ -21,7 +25,7 @@ export function planServers(
   desiredServersOf: (backend: string) => readonly ProxyServer[],
 ): readonly ServerCommands[] {
   return [...runningServers]
-    .filter(([backend]) => backend !== HTTPS_BACKEND)
+    .filter(([backend]) => !FIXED_BACKENDS.has(backend))
     .map(([backend, slots]) => planBackend(backend, slots, desiredServersOf(backend)));
 }
 
@@ -31,7 +35,7 @@ export function planDeregistration(
   serversToKeep: ReadonlySet<string>,
 ): readonly string[] {
   return [...runningServers]
-    .filter(([backend]) => backend !== HTTPS_BACKEND)
+    .filter(([backend]) => !FIXED_BACKENDS.has(backend))
     .flatMap(([backend, slots]) =>
       slots
         .filter(({ isDisabled, address, port }) => !isDisabled && !serversToKeep.has(`${address}:${port}`))
@@ -50,7 +54,7 @@ export function planIdleClose(
   connections: ReadonlyMap<string, Connections>,
 ): { readonly commands: readonly string[]; readonly isDrained: boolean } {
   const draining = [...runningServers]
-    .filter(([backend]) => backend !== HTTPS_BACKEND)
+    .filter(([backend]) => !FIXED_BACKENDS.has(backend))
     .flatMap(([backend, slots]) =>
       slots
         .filter(({ isDisabled }) => isDisabled)

@@ -2,6 +2,7 @@
 // the current servers, so the proxy can be restarted without the agent's help. Pure.
 
 import type { GlobalSettings, BackendPool } from "./backend-pool.ts";
+import { DASHBOARD_BACKEND_SECTION } from "./dashboard-backend.ts";
 import {
   backendInput,
   DEFAULT_BACKEND_INPUT,
@@ -183,7 +184,7 @@ export function renderConfig({ paths, pool, routes, hash }: RenderInput): string
     return [...renderUsers(users, input.options), header, ...lines.map((line) => `  ${line}`)].join("\n");
   });
   const { frame: settings } = pool;
-  return `${renderGlobalSections(paths, settings, globalSettingsSignature(paths, settings, hash))}\n${parts.join("\n\n")}\n`;
+  return `${renderGlobalSections(paths, settings, globalSettingsSignature(paths, settings, hash))}\n${[DASHBOARD_BACKEND_SECTION, ...parts].join("\n\n")}\n`;
 }
 
 /** Returns the digest that a running proxy reports as its description when it has these global settings. */

@@ -4,6 +4,7 @@
 import { X509Certificate } from "node:crypto";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { BackendPool } from "./backend-pool.ts";
+import { plannedBackendsOf } from "./dashboard-backend.ts";
 import { backendOfMapValue, challengesMap, type ProxyMap, routesMap } from "./maps.ts";
 import { planServers, planIdleClose, planDeregistration, type ServerCommands } from "./plan-servers.ts";
 import { MASTER, type ProxySocket } from "./proxy-socket.ts";
@@ -76,6 +77,14 @@ export class RunningProxy {
     return workers?.currentPid === undefined ? undefined : workers;
   }
 
+  /** Returns the backend to which new connections send a route's requests, or undefined if there is none. */
+  async backendOf(routeKey: string): Promise<string | undefined> {
+    const worker = (await this.workers())?.currentPid;
+    if (worker === undefined) return undefined;
+    const value = parseMap(await this.#socket.send(worker, `show map ${this.#pathOf(ROUTES_MAP)}`)).get(routeKey);
+    return value === undefined ? undefined : backendOfMapValue(value);
+  }
+
   /** Returns the traffic counters, keyed by worker and backend, such as `1234/b7`. */
   async samples({ currentPid, oldPids }: Workers): Promise<ReadonlyMap<string, BackendSample>> {
     const allSamples = new Map<string, BackendSample>();
@@ -145,7 +154,7 @@ export class RunningProxy {
       this.#replaceMap(worker, CHALLENGES_MAP, loadedChallenges, challengesMap(config)),
     );
     await this.#runAllOrThrow(worker, after.disable);
-    const plannedBackends = new Map(pool.backends.map(({ route, name }) => [route, name]));
+    const plannedBackends = plannedBackendsOf(pool, config.routes);
     return config.routes.map(({ key }) => key).filter((key) => backends.get(key) !== plannedBackends.get(key));
   }
 
@@ -263,12 +272,12 @@ export class RunningProxy {
  * retains its current backend until the next reload. A retained backend is not given to any other route until then.
  */
 export function chooseBackends(
-  routes: readonly Pick<ProxyRoute, "key">[],
+  routes: Parameters<typeof plannedBackendsOf>[1],
   pool: BackendPool,
   runningServers: RunningServers,
   loadedMap: ProxyMap,
 ): ReadonlyMap<string, string> {
-  const plannedBackends = new Map(pool.backends.map(({ route, name }) => [route, name]));
+  const plannedBackends = plannedBackendsOf(pool, routes);
   const plannedIfRunning = (key: string): string | undefined => {
     const name = plannedBackends.get(key);
     return name !== undefined && runningServers.has(name) ? name : undefined;

@@ -1,20 +1,21 @@
 // Plans and deploys a Compose file uploaded in the dashboard. Users may paste untrusted files there, so the loader sees
 // only the upload: it reads no file or variable of this machine, and runs no program for a secret or a build.
 
+import { createHash } from "node:crypto";
 import { renderWarnings } from "../compose/diagnostics.ts";
+import { withSourceLocations } from "../compose/error-locations.ts";
 import { type LoadResult, loadStack } from "../compose/load.ts";
+import { type SecretSource, toStackSecret } from "../compose/spec/secrets.ts";
 import type { ReadFile } from "../compose/tree/disk.ts";
 import { parseEnvFile } from "../compose/tree/env-file.ts";
 import { get, type Problem, nonNull } from "../compose/tree/node.ts";
 import { MAX_FILE_BYTES } from "../compose/tree/parse.ts";
 import type { DeployView } from "../contract/stacks.ts";
 import { DavitError } from "../core/model/errors.ts";
+import { secretValueProblem } from "../core/model/secret.ts";
 import { isStackName, STACK_NAME_RULE } from "../core/model/stack-name.ts";
-import type { Upload } from "../dashboard/protocol.ts";
-import { hashBytes } from "./compose-disk.ts";
-import type { CliContext } from "./context.ts";
-import { withSourceLocations } from "./stack/error-locations.ts";
-import { readSecrets } from "./stack/secrets.ts";
+import type { Upload } from "./protocol.ts";
+import type { Upstream } from "./tab.ts";
 
 /** The virtual directory that contains the uploaded files. */
 const UPLOAD_DIRECTORY = "/upload";
@@ -26,18 +27,23 @@ const NEEDS_PROGRAM_MESSAGE = "needs a program on this machine, and the dashboar
  * Returns the deploy plan, or applies it if the upload is confirmed. Throws if the stack has changed since the
  * confirmed plan was made.
  */
-export async function deployUpload(context: CliContext, upload: Upload): Promise<DeployView> {
-  const { stack, merged, builds = [], secrets = [], problems, warnings } = await loadUpload(context, upload);
+export async function deployUpload(upstream: Upstream, upload: Upload): Promise<DeployView> {
+  const { client } = upstream;
+  // The API would refuse too, but the coordinator must not spend its time on a viewer's file first.
+  if ((await client("GET /v1/version")).caller?.role === "viewer")
+    throw new DavitError("forbidden", "permission denied: a viewer cannot deploy");
+  const { stack, merged, builds = [], secrets = [], problems, warnings } = await loadUpload(upstream, upload);
   if (stack === undefined || merged === undefined) throw invalidUploadError(problems);
-  const programSecrets = secrets.filter(({ from }) => from.kind !== "value");
-  if (programSecrets.length > 0)
-    throw invalidUploadError(programSecrets.map(({ at, path }) => ({ at, path, message: NEEDS_PROGRAM_MESSAGE })));
+  const secretProblems = secrets.flatMap(findSecretProblems);
+  if (secretProblems.length > 0) throw invalidUploadError(secretProblems);
   if (stack.services.length === 0)
     throw new DavitError("invalid_input", "no service is active: each has a profile", {
       hint: "set COMPOSE_PROFILES under 'Variables'",
     });
-  const body = secrets.length === 0 ? stack : { ...stack, secrets: await readSecrets(context, secrets) };
-  const client = await context.client();
+  const values = secrets.flatMap((source) =>
+    source.from.kind === "value" ? [toStackSecret(source, source.from.bytes)] : [],
+  );
+  const body = values.length === 0 ? stack : { ...stack, secrets: values };
   const putStack = (dryRun: boolean, ifMatch?: number): Promise<DeployView> =>
     client("PUT /v1/stacks/{name}", { name: stack.name, body, dryRun }, ifMatch === undefined ? {} : { ifMatch }).catch(
       (error: unknown) => Promise.reject(withSourceLocations(error, stack.name, merged)),
@@ -55,7 +61,13 @@ export async function deployUpload(context: CliContext, upload: Upload): Promise
   return await putStack(false, plan.index);
 }
 
-async function loadUpload(context: CliContext, { name, compose, variables, files }: Upload): Promise<LoadResult> {
+function findSecretProblems({ at, path, from }: SecretSource): readonly Problem[] {
+  if (from.kind !== "value") return [{ at, path, message: NEEDS_PROGRAM_MESSAGE }];
+  const problem = secretValueProblem(from.bytes);
+  return problem === undefined ? [] : [{ at, path, message: `its value ${problem}` }];
+}
+
+async function loadUpload({ calendar }: Upstream, { name, compose, variables, files }: Upload): Promise<LoadResult> {
   if (name !== "" && !isStackName(name))
     throw new DavitError("invalid_input", `'${name}' is not a valid stack name`, { hint: STACK_NAME_RULE });
   const { values, problems, warnings } = parseEnvFile(variables, {});
@@ -69,8 +81,8 @@ async function loadUpload(context: CliContext, { name, compose, variables, files
     read: uploadedFileReader(variables === "" ? files : [dotEnv, ...files]),
     // Bundling is refused, because the bundler would follow imports to files of this machine.
     bundle: () => ({ files: new Map(), problems: [{ message: NEEDS_PROGRAM_MESSAGE }], warnings: [] }),
-    hash: hashBytes,
-    nextRunTime: await context.calendar(),
+    hash: (bytes) => createHash("sha256").update(bytes).digest("hex"),
+    nextRunTime: await calendar(),
     ...(name === "" ? {} : { name }),
   });
   const isNamed =

@@ -5,10 +5,10 @@ import { existsSync, mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { deployUpload } from "../../src/cli/dashboard-deploy.ts";
+import { deployUpload } from "../../src/dashboard/deploy.ts";
 import type { Upload } from "../../src/dashboard/protocol.ts";
 import { refusal, serve } from "../api/serving.ts";
-import { Harness } from "./harness.ts";
+import { Harness } from "../cli/harness.ts";
 
 const NEW = { confirmed: { index: undefined } };
 
@@ -18,13 +18,16 @@ async function machine() {
   writeFileSync(join(cwd, ".env"), "IN_FILE=private\n");
   const context = new Harness({ client, cwd, env: { IN_SHELL: "private", HOME: cwd } }).context();
   const send = (web: object, top: object = {}, rest: Partial<Upload> = {}) =>
-    deployUpload(context, {
-      name: "shop",
-      variables: "",
-      files: [],
-      compose: JSON.stringify({ services: { web: { image: "web:v1", ...web } }, ...top }),
-      ...rest,
-    });
+    deployUpload(
+      { client, calendar: context.calendar },
+      {
+        name: "shop",
+        variables: "",
+        files: [],
+        compose: JSON.stringify({ services: { web: { image: "web:v1", ...web } }, ...top }),
+        ...rest,
+      },
+    );
   return { client, cwd, send };
 }
 

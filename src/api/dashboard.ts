@@ -1,0 +1,57 @@
+// Handles the API endpoints for the dashboard at a host name of the ingress, and for invitations to it.
+
+import { createHash, randomBytes } from "node:crypto";
+import type * as contract from "../contract/dashboard.ts";
+import { createInvitation } from "../core/commands/dashboard-logins.ts";
+import { disableDashboard, enableDashboard } from "../core/commands/dashboard.ts";
+import { dashboardOf } from "../core/model/dashboard.ts";
+import { certificateName } from "../core/model/ingress.ts";
+import { tokenView } from "./access.ts";
+import type { Backend } from "./backend.ts";
+import { type Handlers, mutate } from "./bind.ts";
+import type { ApiDependencies } from "./dependencies.ts";
+import { iso, optionalField } from "./view-helpers.ts";
+
+const INVITATION_SECRET_BYTES = 24;
+
+export function dashboardHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  const { backend } = deps;
+  return {
+    "GET /v1/dashboard": () => dashboardView(backend),
+    "PUT /v1/dashboard": async ({ body: { host, tls = "auto" }, actor }) => {
+      await mutate(deps, actor, "dashboard.enable", enableDashboard({ host, tls }));
+      return dashboardView(backend);
+    },
+    "DELETE /v1/dashboard": async ({ actor }) => {
+      await mutate(deps, actor, "dashboard.disable", disableDashboard());
+      return undefined;
+    },
+    "POST /v1/tokens/{ref}/invitation": async ({ params: { ref }, body, actor }) => {
+      const secret = randomBytes(INVITATION_SECRET_BYTES).toString("hex");
+      const command = createInvitation(ref, createHash("sha256").update(secret).digest("hex"), body.expiresInSeconds);
+      const { token, host, expiresAtMs } = (await mutate(deps, actor, "token.invite", command)).result;
+      return {
+        // Browsers and link previews do not send the fragment, so the secret reaches no access log.
+        url: `https://${host}/#invitation=${secret}`,
+        expiresAt: iso(expiresAtMs),
+        token: tokenView(token, backend.tokenLastUsedMs(token.id)),
+      };
+    },
+  };
+}
+
+function dashboardView(backend: Backend): contract.DashboardView {
+  const { state } = backend.world();
+  const settings = dashboardOf(state);
+  if (settings === undefined) return { enabled: false, nodes: [] };
+  const certificate = state.certificate.get(certificateName(settings) ?? "");
+  return {
+    enabled: true,
+    url: `https://${settings.host}`,
+    ...optionalField("certificateSource", certificate?.sealedPem === undefined ? undefined : certificate.source),
+    ...optionalField("certificateError", certificate?.lastError),
+    nodes: [...state.node.values()]
+      .map(({ id, name }) => ({ name, ...backend.dashboardStatusOf(id) }))
+      .sort((a, b) => (a.name < b.name ? -1 : 1)),
+  };
+}

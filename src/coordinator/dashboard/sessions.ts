@@ -1,0 +1,117 @@
+// Logs browsers in to the dashboard that the ingress serves, with a token or an invitation. Failed logins are slowed
+// down by the client's address, and written to the audit log.
+
+import type { Backend } from "../../api/backend.ts";
+import { LoginThrottle } from "../../auth/login-throttle.ts";
+import { issueUserToken, UserTokenCache } from "../../auth/user-tokens.ts";
+import { auditEntry, type Command } from "../../core/commands/command.ts";
+import { endSession, findInvitedToken, findSessionToken, startSession } from "../../core/commands/dashboard-logins.ts";
+import { clusterOf } from "../../core/facts/nodes.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import type { UserToken } from "../../core/model/records.ts";
+import { createSession, type Session, sessionDigest } from "../../dashboard/logins.ts";
+import type { Hasher } from "../../ports/hasher.ts";
+import type { Signer, Verifier } from "../../ports/signer.ts";
+
+/** The actor of all failed logins, so that they share one limit in the audit log. No token can have this name. */
+const ANONYMOUS = "(anonymous)";
+/** A token is a JWT, which contains dots. The secret of an invitation has none. */
+const isToken = (secret: string): boolean => secret.includes(".");
+
+export type DashboardSessionsInput = {
+  readonly backend: Pick<Backend, "world" | "nowMs" | "mutate" | "auditRefusal">;
+  readonly hasher: Hasher;
+  readonly signer: Signer;
+  readonly verifier: Verifier;
+};
+
+export class DashboardSessions {
+  readonly #input: DashboardSessionsInput;
+  readonly #byAddress = new LoginThrottle();
+  /** Counts successful logins. Each writes an audit entry, so a viewer could otherwise push out the older entries. */
+  readonly #byToken = new LoginThrottle();
+
+  constructor(input: DashboardSessionsInput) {
+    this.#input = input;
+  }
+
+  /** Exchanges a token, or the secret of an invitation, for a session. Throws `unauthenticated` or `too_many`. */
+  async logIn(secret: string, address: string): Promise<Session> {
+    const { backend, hasher } = this.#input;
+    this.#throttle(this.#byAddress, address, address, "too many failed logins from this address");
+    const invitationDigest = isToken(secret) ? undefined : hasher.hash(secret);
+    const token =
+      invitationDigest === undefined
+        ? await this.#verify(secret)
+        : findInvitedToken(backend.world().state, invitationDigest, backend.nowMs());
+    if (token === undefined) throw this.#refuse(address, invalidSecretError(secret));
+    this.#byAddress.refund(address);
+    this.#throttle(this.#byToken, token.id, address, `too many logins with the token '${token.name}'`);
+    const session = createSession();
+    const command = startSession({ tokenId: token.id, digest: sessionDigest(session), invitationDigest });
+    const message = `logged in with ${invitationDigest === undefined ? "the token" : "an invitation"}`;
+    if (!(await this.#commit(command, { actor: token.name, action: "dashboard.login", subject: address, message })))
+      throw this.#refuse(address, invalidSecretError(secret));
+    return session;
+  }
+
+  async logOut(session: Session, address: string): Promise<void> {
+    const actor = this.tokenOf(session)?.name ?? ANONYMOUS;
+    const entry = { actor, action: "dashboard.logout", subject: address, message: "logged out" };
+    await this.#commit(endSession(sessionDigest(session)), entry);
+  }
+
+  /** Returns the session's token, or undefined if the session is unknown or has ended. */
+  tokenOf(session: Session): UserToken | undefined {
+    const { backend } = this.#input;
+    return findSessionToken(backend.world().state, sessionDigest(session), backend.nowMs());
+  }
+
+  /** Signs the token again, because its text is stored nowhere. The result never leaves the coordinator. */
+  sign(token: UserToken): Promise<string> {
+    const { backend, signer } = this.#input;
+    return issueUserToken(signer, clusterOf(backend.world().state).id, token);
+  }
+
+  #verify(token: string): Promise<UserToken | undefined> {
+    const { backend, verifier } = this.#input;
+    const find = (id: string): UserToken | undefined => backend.world().state.userToken.get(id);
+    const context = { verifier, issuer: clusterOf(backend.world().state).id, nowMs: backend.nowMs(), find };
+    return new UserTokenCache().check(token, context).catch(() => undefined);
+  }
+
+  #throttle(throttle: LoginThrottle, key: string, address: string, reason: string): void {
+    const waitMs = throttle.attempt(key, this.#input.backend.nowMs());
+    if (waitMs === 0) return;
+    const hint = `try again in ${Math.ceil(waitMs / 1_000)} s`;
+    throw this.#refuse(address, new DavitError("too_many", reason, { hint }));
+  }
+
+  /** The message repeats the address, because the audit log merges the subjects of many addresses into one. */
+  #refuse(address: string, error: DavitError): DavitError {
+    const entry = { actor: ANONYMOUS, action: "dashboard.login", subject: address, outcome: "refused" } as const;
+    this.#input.backend.auditRefusal(auditEntry({ ...entry, message: `${address}: ${error.message}` }));
+    return error;
+  }
+
+  /** Commits the command with an audit entry, unless it changes nothing. */
+  async #commit<Result>(
+    command: Command<Result>,
+    entry: Readonly<Record<"actor" | "action" | "subject" | "message", string>>,
+  ): Promise<Result> {
+    const { result } = await this.#input.backend.mutate((state, context) => {
+      const outcome = command(state, context);
+      return outcome.changes.length === 0 ? outcome : { ...outcome, audit: [auditEntry({ ...entry, outcome: "ok" })] };
+    });
+    return result;
+  }
+}
+
+function invalidSecretError(secret: string): DavitError {
+  const message = isToken(secret)
+    ? "this token is wrong, has expired or was revoked"
+    : "this is neither a token nor a valid invitation. An invitation works only once, and expires";
+  return new DavitError("unauthenticated", message, {
+    hint: "ask an admin for a new link (davit dashboard invite NAME)",
+  });
+}

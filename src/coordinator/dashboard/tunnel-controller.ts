@@ -1,0 +1,99 @@
+// Keeps one tunnel open to each node while the dashboard is enabled. A node's ingress passes the dashboard's requests
+// to its agent, and the tunnel brings them here over SSH. So the coordinator needs no open port, and need not be a node.
+
+import type { DashboardView } from "../../contract/dashboard.ts";
+import { dashboardOf } from "../../core/model/dashboard.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import type { NodeId } from "../../core/model/ids.ts";
+import { certificateName } from "../../core/model/ingress.ts";
+import type { Node } from "../../core/model/records.ts";
+import { Tunnel, type TunnelSocket } from "../../core/protocol/tunnel.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+import type { Retry } from "../controllers/work-queue.ts";
+import type { LazyDashboardServer } from "./lazy-server.ts";
+
+/** The delay before a tunnel that has ended is opened again. */
+const REOPEN_DELAY_MS = 1_000;
+
+export type DashboardNodeStatus = Omit<DashboardView["nodes"][number], "name">;
+
+export type DashboardTunnelControllerInput = {
+  /** Rejects until the node's ingress serves the host name, and with `not_found` if the agent is too old. */
+  readonly agents: { dashboardTunnel(node: Node, host: string): Promise<TunnelSocket> };
+  readonly server: Pick<LazyDashboardServer, "start">;
+};
+
+export class DashboardTunnelController extends Controller {
+  readonly #input: DashboardTunnelControllerInput;
+  readonly #tunnels = new Map<NodeId, { readonly host: string; readonly tunnel: Tunnel }>();
+  readonly #failures = new Map<NodeId, DashboardNodeStatus>();
+
+  constructor(context: ControllerContext, input: DashboardTunnelControllerInput) {
+    super(context, { name: "dashboard", wakeOn: "any change" });
+    this.#input = input;
+  }
+
+  statusOf(id: NodeId): DashboardNodeStatus {
+    if (!this.#isReady(id)) return { state: "unavailable", reason: "the node is not connected" };
+    const host = this.#hostToServe();
+    if (host === undefined) return { state: "pending", reason: "there is no certificate yet" };
+    if (this.#tunnels.get(id)?.host === host) return { state: "serving" };
+    return this.#failures.get(id) ?? { state: "pending", reason: "the coordinator is connecting to it" };
+  }
+
+  override stop(): void {
+    super.stop();
+    for (const { tunnel } of this.#tunnels.values()) tunnel.close();
+  }
+
+  protected override async reconcile(): Promise<NextRunMs> {
+    const host = this.#hostToServe();
+    for (const [id, open] of this.#tunnels) if (open.host !== host || !this.#isReady(id)) open.tunnel.close();
+    for (const id of this.#failures.keys()) if (host === undefined || !this.#isReady(id)) this.#failures.delete(id);
+    if (host === undefined) return undefined;
+    const connect = await this.#input.server.start();
+    const { node: nodes, nodeStatus } = this.context.queue.state;
+    for (const node of nodes.values()) {
+      if (!this.#isReady(node.id) || this.#tunnels.has(node.id)) continue;
+      // The key includes the version, so that an upgraded agent does not wait for the backoff of the old one.
+      const key = `${node.id} ${host} ${nodeStatus.get(node.id)?.agentVersion ?? ""}`;
+      this.jobs.run(key, () => this.#open(node, host, connect));
+    }
+    return undefined;
+  }
+
+  /** Returns undefined while the dashboard is disabled or has no certificate. */
+  #hostToServe(): string | undefined {
+    const { state } = this.context.queue;
+    const settings = dashboardOf(state);
+    const certificate = settings === undefined ? undefined : state.certificate.get(certificateName(settings) ?? "");
+    return certificate?.sealedPem === undefined ? undefined : settings?.host;
+  }
+
+  #isReady(id: NodeId): boolean {
+    const { state, presence } = this.context.worldOf(this.context.queue.state);
+    return state.node.has(id) && presence.get(id) === "ready";
+  }
+
+  async #open(node: Node, host: string, connect: () => TunnelSocket): Promise<Retry | undefined> {
+    try {
+      const tunnel = new Tunnel(await this.#input.agents.dashboardTunnel(node, host), connect);
+      this.#failures.delete(node.id);
+      if (this.isStopped || this.#tunnels.has(node.id)) tunnel.close();
+      else void this.#track(node.id, host, tunnel);
+      return undefined;
+    } catch (error) {
+      const isTooOld = error instanceof DavitError && error.code === "not_found";
+      const reason = isTooOld ? "its agent is too old: run davit upgrade" : reasonOf(error);
+      this.#failures.set(node.id, { state: isTooOld ? "unavailable" : "pending", reason });
+      return { reason };
+    }
+  }
+
+  async #track(id: NodeId, host: string, tunnel: Tunnel): Promise<void> {
+    this.#tunnels.set(id, { host, tunnel });
+    await tunnel.closed;
+    this.#tunnels.delete(id);
+    if (!this.isStopped) this.context.clock.after(REOPEN_DELAY_MS, () => this.wake());
+  }
+}

@@ -1,0 +1,16 @@
+// Lists the ingress routes of the whole cluster. Pure.
+
+import { dashboardOf, dashboardRoute } from "../model/dashboard.ts";
+import type { IngressSpec } from "../model/ingress.ts";
+import { type State, versionKey } from "../model/world.ts";
+
+/** Returns the routes of all services and of the dashboard. `owner` names their user in messages. */
+export function allRoutes(state: State): readonly { readonly owner: string; readonly route: IngressSpec }[] {
+  const dashboard = dashboardOf(state);
+  const serviceRoutes = [...state.service.values()].flatMap(({ id, name, version }) =>
+    (state.serviceVersion.get(versionKey(id, version))?.spec.ingress ?? []).map((route) => ({ owner: name, route })),
+  );
+  return dashboard === undefined
+    ? serviceRoutes
+    : [...serviceRoutes, { owner: "the dashboard", route: dashboardRoute(dashboard) }];
+}

@@ -1,0 +1,29 @@
+// Defines the settings of the dashboard that the coordinator serves through the ingress, and the logins to it. Pure.
+
+import { asId, type ServiceId, type WallMs } from "./ids.ts";
+import type { IngressSpec } from "./ingress.ts";
+import type { State } from "./world.ts";
+
+export type DashboardSettings = { readonly host: string; readonly tls: Exclude<IngressSpec["tls"], "off"> };
+
+/** Only the SHA-256 `digest` of a link's secret is stored, so a copy of the database logs nobody in. */
+export type Invitation = { readonly digest: string; readonly expiresAtMs: WallMs };
+
+export const MAX_INVITATION_LIFETIME_S = 30 * 86_400;
+
+/**
+ * Stands in for a service's ID and name in the dashboard's route. No service can have it, and it sorts before all IDs,
+ * so a node prefers this route to a service's route with the same host.
+ */
+export const DASHBOARD_SERVICE_ID: ServiceId = asId("-dashboard");
+
+/** Returns the settings, or undefined if the dashboard is disabled. */
+export function dashboardOf(state: State): DashboardSettings | undefined {
+  const [cluster] = state.cluster.values();
+  return cluster?.dashboard;
+}
+
+/** Returns the dashboard's route. Nodes ignore its port, because they send the requests to their agent. */
+export function dashboardRoute({ host, tls }: DashboardSettings): IngressSpec {
+  return { host, path: "/", port: 443, tls };
+}

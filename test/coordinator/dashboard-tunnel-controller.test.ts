@@ -1,0 +1,52 @@
+// Tests when the coordinator opens and closes the tunnels for the dashboard, and what it reports about each node.
+
+import { PassThrough } from "node:stream";
+import { expect, test } from "vitest";
+import { DashboardTunnelController } from "../../src/coordinator/dashboard/tunnel-controller.ts";
+import { clusterOf } from "../../src/core/facts/nodes.ts";
+import { DavitError } from "../../src/core/model/errors.ts";
+import { controllerContext } from "../fakes/controller-context.ts";
+import { FakeClock } from "../fakes/fake-clock.ts";
+import { WorldModel } from "../fakes/world-model.ts";
+
+test("a tunnel is open to each connected node only while the dashboard is enabled and has a certificate", async () => {
+  const [clock, model] = [new FakeClock(), new WorldModel()];
+  const [current, old] = [model.node("n1"), model.node("n2")];
+  const context = controllerContext(clock, model);
+  const streams: PassThrough[] = [];
+  const controller = new DashboardTunnelController(context, {
+    server: { start: async () => () => new PassThrough() },
+    agents: {
+      dashboardTunnel: async ({ id }) => {
+        if (id === old) throw new DavitError("not_found", "the agent has no such endpoint");
+        const stream = new PassThrough();
+        streams.push(stream);
+        return stream;
+      },
+    },
+  });
+  const openCount = async (): Promise<number> => {
+    context.notify();
+    await clock.advance(2_000);
+    return streams.filter(({ destroyed }) => !destroyed).length;
+  };
+  controller.start();
+  const cluster = clusterOf(model.state);
+  const host = "davit.test";
+  model.state.cluster.set(cluster.id, { ...cluster, dashboard: { host, tls: "auto" } });
+  expect([await openCount(), controller.statusOf(current).reason]).toEqual([0, "there is no certificate yet"]);
+  model.state.certificate.set(host, { id: host, index: 1, source: "internal", hosts: [host], sealedPem: "x" });
+  expect([await openCount(), controller.statusOf(current)]).toEqual([1, { state: "serving" }]);
+  expect(controller.statusOf(old)).toEqual({
+    state: "unavailable",
+    reason: "its agent is too old: run davit upgrade",
+  });
+  streams[0]?.emit("end");
+  expect([await openCount(), streams.length]).toEqual([1, 2]);
+  model.presence.set(current, "lost");
+  expect([await openCount(), controller.statusOf(current).state]).toEqual([0, "unavailable"]);
+  model.presence.set(current, "ready");
+  expect(await openCount()).toBe(1);
+  model.state.cluster.set(cluster.id, cluster);
+  expect([await openCount(), controller.status().failures]).toEqual([0, 0]);
+});

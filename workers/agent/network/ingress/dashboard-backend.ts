@@ -1,0 +1,42 @@
+// Defines the proxy's backend for the dashboard, which leads to a socket of the agent. Every configuration file has it,
+// so the dashboard is enabled by a change of the routes map alone. Pure.
+
+import { DASHBOARD_SERVICE_ID } from "../../../../src/core/model/dashboard.ts";
+import type { BackendPool } from "./backend-pool.ts";
+import type { ProxyRoute } from "./proxy-config.ts";
+
+export const DASHBOARD_BACKEND = "davit-dashboard";
+/** It is outside the runtime directories: the proxy cannot enter the agent's, and its own is deleted at each restart. */
+export const DASHBOARD_SOCKET = "/run/davit-dashboard.sock";
+/** The limit for each client address in ten seconds. Loading the page takes about ten requests. */
+const MAX_REQUESTS_PER_ADDRESS = 300;
+
+/**
+ * The proxy waits for a request's whole body and keeps no idle connection to the agent. So clients that are not logged
+ * in cannot occupy the tunnel.
+ */
+export const DASHBOARD_BACKEND_SECTION = `backend ${DASHBOARD_BACKEND}
+  option http-buffer-request
+  option http-server-close
+  retries 0
+  stick-table type ip size 100k expire 20s store http_req_rate(10s)
+  http-request track-sc0 src
+  http-request deny deny_status 429 if { sc_http_req_rate(0) gt ${MAX_REQUESTS_PER_ADDRESS} }
+  http-error status 503 content-type text/plain string "The coordinator of this cluster is not connected. Reload the page in a moment."
+  timeout tunnel 1h
+  server agent unix@${DASHBOARD_SOCKET}`;
+
+export function isDashboardRoute({ serviceId }: Partial<Pick<ProxyRoute, "serviceId">>): boolean {
+  return serviceId === DASHBOARD_SERVICE_ID;
+}
+
+/** Returns the name of each route's backend, by the route's key. */
+export function plannedBackendsOf(
+  pool: BackendPool,
+  routes: readonly (Pick<ProxyRoute, "key"> & Partial<Pick<ProxyRoute, "serviceId">>)[],
+): ReadonlyMap<string | undefined, string> {
+  return new Map([
+    ...pool.backends.map(({ route, name }) => [route, name] as const),
+    ...routes.filter(isDashboardRoute).map(({ key }) => [key, DASHBOARD_BACKEND] as const),
+  ]);
+}
