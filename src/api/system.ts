@@ -2,6 +2,7 @@
 // stream that CLI commands wait on.
 
 import packageJson from "../../package.json" with { type: "json" };
+import { durationMs } from "../core/model/duration.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { AuditEntry, DavitEvent } from "../core/model/records.ts";
 import type { AuditView, EventView, ProgressView } from "../contract/system.ts";
@@ -18,6 +19,7 @@ import { iso, optionalField } from "./view-helpers.ts";
 
 /** Number of past events that are read at once while a client catches up. */
 const EVENT_PAGE_SIZE = 500;
+const ISO_TIME_PATTERN = /^\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/;
 const MAX_AUDIT_ENTRIES = 1_000;
 /**
  * Throttle interval for progress updates: changes within this time are sent together. A user notices no delay, and
@@ -59,11 +61,13 @@ export function systemHandlers(deps: ApiDependencies): Handlers<typeof contract>
     "GET /v1/events": async ({ query, actor, c }) => {
       validateStart(query);
       const lastEventId = Number(c.req.header("last-event-id") ?? Number.NaN);
-      const requestedSince = Number.isSafeInteger(lastEventId) ? lastEventId : query.since;
+      const sinceMs = typeof query.since === "string" ? parseStartTime(query.since, backend.nowMs()) : undefined;
+      const sinceSeq = typeof query.since === "number" ? query.since : undefined;
+      const requestedSince = Number.isSafeInteger(lastEventId) ? lastEventId : sinceSeq;
       const past = query.past ?? false;
       // Read one event, only to learn the oldest and newest sequence numbers in the log.
       const page =
-        requestedSince === undefined && !past && query.last === undefined
+        requestedSince === undefined && sinceMs === undefined && !past && query.last === undefined
           ? undefined
           : await backend.events(requestedSince ?? 0, 1);
       // Without an explicit start, `last` selects the newest stored events, and `past` alone selects all of them. With
@@ -81,7 +85,8 @@ export function systemHandlers(deps: ApiDependencies): Handlers<typeof contract>
           410,
         );
       }
-      return eventStream(deps, actor, (sink) => sendEvents(deps, sink, { since, pastOnly: past, type: query.type }));
+      const selection = { since, sinceMs, pastOnly: past, type: query.type };
+      return eventStream(deps, actor, (sink) => sendEvents(deps, sink, selection));
     },
     "GET /v1/progress": ({ query, actor }) => {
       const ids = [...new Set(typeof query.service === "string" ? [query.service] : query.service)];
@@ -92,7 +97,17 @@ export function systemHandlers(deps: ApiDependencies): Handlers<typeof contract>
 
 type StartQuery = { readonly since?: number; readonly last?: number };
 
-function validateStart({ since, last }: StartQuery): void {
+/** Converts a time with a zone, or a duration before now, to wall-clock milliseconds. Throws `invalid_input`. */
+function parseStartTime(text: string, nowMs: number): number {
+  const agoMs = durationMs(text);
+  const atMs = agoMs === undefined ? Date.parse(ISO_TIME_PATTERN.test(text) ? text : "") : nowMs - agoMs;
+  if (!Number.isNaN(atMs)) return atMs;
+  throw new DavitError("invalid_input", `invalid request: 'since' is not an event number, a time or a duration`, {
+    hint: "write 42, 2026-01-31T12:00:00Z or 12h. In a URL, the + of a time zone is %2B",
+  });
+}
+
+function validateStart({ since, last }: { readonly since?: number | string; readonly last?: number }): void {
   if (since === undefined || last === undefined) return;
   throw new DavitError("invalid_input", "invalid request: 'since' and 'last' cannot be used together", {
     hint: "leave out one of them",
@@ -131,6 +146,15 @@ async function sendBackup(deps: ApiDependencies, actor: Actor): Promise<Response
   });
 }
 
+type EventSelection = {
+  /** The sequence number after which to start. If undefined, only new events are sent. */
+  readonly since: number | undefined;
+  /** Events before this time are skipped. */
+  readonly sinceMs: number | undefined;
+  readonly pastOnly: boolean;
+  readonly type: string | undefined;
+};
+
 /**
  * Sends past events, then new events as they occur, without gaps or duplicates. With `pastOnly`, the stream ends after
  * the past events.
@@ -138,18 +162,14 @@ async function sendBackup(deps: ApiDependencies, actor: Actor): Promise<Response
 async function sendEvents(
   { backend }: ApiDependencies,
   sink: EventSink,
-  {
-    since,
-    pastOnly,
-    type,
-  }: { readonly since: number | undefined; readonly pastOnly: boolean; readonly type: string | undefined },
+  { since, sinceMs = -Infinity, pastOnly, type = "" }: EventSelection,
 ): Promise<void> {
   let lastSentSeq = since ?? -1;
   const send = (events: readonly DavitEvent[]): void => {
     for (const event of events) {
       if (event.seq <= lastSentSeq) continue;
       lastSentSeq = event.seq;
-      if (type === undefined || event.type.startsWith(type)) sink.send("event", eventView(event), event.seq);
+      if (event.atMs >= sinceMs && event.type.startsWith(type)) sink.send("event", eventView(event), event.seq);
     }
   };
   let pendingEvents: DavitEvent[] | undefined = since === undefined ? undefined : [];
@@ -256,8 +276,8 @@ function createChangeSignal(): ChangeSignal {
   };
 }
 
-function sleep(durationMs: number): Promise<void> {
-  return new Promise((resolve) => void setTimeout(resolve, durationMs));
+function sleep(delayMs: number): Promise<void> {
+  return new Promise((resolve) => void setTimeout(resolve, delayMs));
 }
 
 function eventView({ atMs, ...event }: DavitEvent): EventView {

@@ -1,8 +1,8 @@
 // Parses durations such as "90s", "5m", "1h" and "7d". Pure.
 
+import { durationMs } from "../core/model/duration.ts";
 import { DavitError } from "../core/model/errors.ts";
 
-const UNIT_MS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 /** The longest delay that setTimeout supports: 24.8 days. */
 const MAX_MS = 0x7fff_ffff;
 
@@ -12,10 +12,4 @@ export function parseDuration(text: string): number {
   if (ms === undefined || ms === 0 || ms > MAX_MS)
     throw new DavitError("invalid_input", `'${text}' is not a duration: write 90s, 5m or 1h`);
   return ms;
-}
-
-/** Converts a number with a unit to milliseconds. Returns undefined if the text is not a duration. */
-export function durationMs(text: string): number | undefined {
-  const match = /^(\d{1,9}(?:\.\d{1,3})?)(s|m|h|d)$/.exec(text);
-  return match === null ? undefined : Number(match[1]) * (UNIT_MS[match[2] ?? ""] ?? 0);
 }

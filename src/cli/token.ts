@@ -5,7 +5,7 @@ import type { TokenView } from "../contract/access.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { Role } from "../core/model/records.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
-import { durationMs } from "./durations.ts";
+import { durationMs } from "../core/model/duration.ts";
 import { oneRef, tokenNames } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
 import { formatAge, shortId } from "./render/units.ts";

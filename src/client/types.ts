@@ -105,11 +105,16 @@ export interface DavitClient extends CallRoute {
     signal?: AbortSignal,
   ): AsyncIterable<readonly ProgressView[]>;
   /**
-   * Yields new events, or the events after `since`. With `past` it yields all stored events and then ends. `type` is a
+   * Yields new events, or the events after `since`: an event number, a time or a duration. With `past` it yields all stored events and then ends. `type` is a
    * prefix such as "task.". With `reconnect` it resumes after a broken connection.
    */
   events(
-    options?: { readonly since?: number; readonly past?: true; readonly type?: string; readonly reconnect?: boolean },
+    options?: {
+      readonly since?: number | string;
+      readonly past?: true;
+      readonly type?: string;
+      readonly reconnect?: boolean;
+    },
     signal?: AbortSignal,
   ): AsyncIterable<EventView>;
 }

@@ -139,7 +139,13 @@ export const getEvents = endpoint("GET /v1/events", {
     "Streams new events, starting after `since` or Last-Event-ID; responds with 410 if the requested events are no longer stored. With `past`, only the stored events",
   access: "read",
   query: z.strictObject({
-    since: integerParam("sequence number of the last event seen"),
+    since: z.exactOptional(
+      z.union([z.coerce.number().pipe(z.int().min(0)), z.string().max(64)]).openapi({
+        type: ["integer", "string"],
+        description:
+          "sequence number of the last event seen, a time such as 2026-01-31T12:00:00Z, or a duration such as 12h",
+      }),
+    ),
     last: lastParam,
     past: booleanParam("end the stream after the stored events"),
     type: z.exactOptional(z.string().max(255).openapi({ description: "prefix of the event's type, such as task." })),

@@ -4,7 +4,8 @@
 import { describe, expect, test } from "vitest";
 import { prepareArguments } from "../../src/cli/arguments.ts";
 import { parseHost } from "../../src/cli/connect.ts";
-import { durationMs, parseDuration } from "../../src/cli/durations.ts";
+import { parseDuration } from "../../src/cli/durations.ts";
+import { durationMs } from "../../src/core/model/duration.ts";
 import { exitCodeOf, exitCodeOfRun } from "../../src/cli/exit-codes.ts";
 import { parseLabelChanges, parseLabels, parseVariables } from "../../src/cli/labels.ts";
 

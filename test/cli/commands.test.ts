@@ -108,6 +108,24 @@ describe("read-only commands", () => {
     expect(cli.stdout).toMatch(/^\d+ {2}\S+Z {2}service\.created {2}.*shop_web/m);
   });
 
+  test("davit events --since takes a duration, a time or an event number, and rejects other text", async () => {
+    const { client, backend } = await shop({ passes: () => false });
+    const lastSeq = backend.history.at(-1)?.seq;
+    backend.model.nowMs += 3_600_000;
+    const time = new Date(backend.model.nowMs).toISOString();
+    await client("POST /v1/services/{ref}/scale", { ref: "shop_web", body: { replicas: 3 } });
+    backend.model.nowMs += 60_000;
+    const linesSince = async (since: string): Promise<number | string> => {
+      const cli = new Harness({ client });
+      return (await cli.run("events", "--since", since)) === 0 ? cli.stdout.split("\n").length - 1 : cli.stderr;
+    };
+    const newCount = backend.history.length - (lastSeq ?? 0);
+    for (const since of ["10m", time, String(lastSeq)]) expect(await linesSince(since), since).toBe(newCount);
+    expect([await linesSince("30s"), await linesSince("2h")]).toEqual([0, backend.history.length]);
+    for (const since of ["yesterday", "12 h", "2026-13-01"]) expect(await linesSince(since)).toContain("write 12h");
+    await expect(Array.fromAsync(client.events({ past: true, since: "-1" }))).rejects.toThrow("not an event number");
+  });
+
   test("davit events -f streams new events until Ctrl-C", async () => {
     const { cli, client } = await shop();
     const done = cli.run("events", "-f", "--since", "0", "--json");

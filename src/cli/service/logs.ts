@@ -7,7 +7,7 @@ import { DavitError } from "../../core/model/errors.ts";
 import type { LogMessage } from "../../contract/tasks.ts";
 import type { DavitClient, LogQuery } from "../../client/types.ts";
 import { type CliContext, printInfo } from "../context.ts";
-import { durationMs } from "../durations.ts";
+import { durationMs } from "../../core/model/duration.ts";
 import { oneService } from "../project/short-names.ts";
 import { sanitize, toSafeJson } from "../render/sanitize.ts";
 import { paintFor } from "../render/color.ts";

@@ -2,7 +2,7 @@
 
 import type { DavitClient } from "../../client/types.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import { durationMs } from "../durations.ts";
+import { durationMs } from "../../core/model/duration.ts";
 import { PREVIEWS_PROTOCOL } from "./older-coordinator.ts";
 
 const MAX_LIFETIME_MS = 365 * 86_400_000;

@@ -4,6 +4,7 @@ import { buildCommand } from "@stricli/core";
 import packageJson from "../../../package.json" with { type: "json" };
 import type { EventView, VersionView } from "../../contract/system.ts";
 import type { RebalanceView } from "../../contract/tasks.ts";
+import { durationMs } from "../../core/model/duration.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import {
   type CliContext,
@@ -93,7 +94,12 @@ function renderPlan({ moves, stays: unmovedServices }: RebalanceView): string {
   return [...lines, ...unmovedServices.map(({ service, reason }) => `${service} stays: ${reason}`)].join("\n");
 }
 
-type EventFlags = { readonly follow: boolean; readonly since?: number; readonly type?: string; readonly json: boolean };
+type EventFlags = {
+  readonly follow: boolean;
+  readonly since?: string;
+  readonly type?: string;
+  readonly json: boolean;
+};
 
 /** davit events: prints past events, and with -f also follows new ones. */
 export const events = buildCommand<EventFlags, [], CliContext>({
@@ -104,10 +110,11 @@ export const events = buildCommand<EventFlags, [], CliContext>({
       follow: { kind: "boolean", brief: "follow new events until Ctrl-C", default: false },
       since: {
         kind: "parsed",
-        parse: parseSequence,
+        parse: parseEventStart,
         optional: true,
-        brief: "show only events after this event number",
-        placeholder: "SEQ",
+        brief:
+          "show only events since this time, such as 12h (twelve hours ago) or 2026-01-31T12:00:00Z, or after this event number",
+        placeholder: "TIME",
       },
       type: {
         kind: "parsed",
@@ -145,13 +152,19 @@ function renderEvent({ seq, at, type, message }: EventView): string {
   return `${seq}  ${at}  ${type}  ${toSingleLine(message)}`;
 }
 
-function parseSequence(text: string): number {
-  if (!/^\d{1,15}$/.test(text))
-    throw new DavitError(
-      "invalid_input",
-      `'${text}' is not an event number; the first column of davit events shows these numbers`,
-    );
-  return Number(text);
+/**
+ * Parses an event number, a duration or a time. A duration stays as it is, so that it counts by the coordinator's
+ * clock. A time without a zone is local time.
+ */
+function parseEventStart(text: string): string {
+  if (/^\d{1,15}$/.test(text) || durationMs(text) !== undefined) return text;
+  // Date.parse reads a date alone as UTC, and guesses a date for almost any other text.
+  const atMs = /^\d{4}-\d\d-\d\d/.test(text) ? Date.parse(text.length === 10 ? `${text}T00:00` : text) : Number.NaN;
+  if (!Number.isNaN(atMs)) return new Date(atMs).toISOString();
+  throw new DavitError(
+    "invalid_input",
+    `'${text}' is not a duration, a time or an event number: write 12h, 2026-01-31T12:00:00Z, or a number from the first column of davit events`,
+  );
 }
 
 /** davit version: prints the version of this program, and of the coordinator if it is reachable. */
