@@ -4,7 +4,19 @@
 
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { closeSync, existsSync, openSync, readFileSync, rmSync, statSync, writeFileSync, writeSync } from "node:fs";
+import {
+  closeSync,
+  copyFileSync,
+  existsSync,
+  mkdtempSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+  writeSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import process from "node:process";
@@ -94,12 +106,25 @@ function setUpPackages() {
   if (placeBun(ROOT) === undefined) fail("Bun's binary could not be placed: run npm ci");
 }
 
+function hasCommand(command) {
+  return spawnSync("sh", ["-c", `command -v ${command}`]).status === 0;
+}
+
+/** Takes promtool out of Debian's package, because installing that package would also start a Prometheus server. */
+function installPromtool() {
+  say("installing promtool from the package prometheus");
+  const folder = mkdtempSync(join(tmpdir(), "davit-promtool-"));
+  run("apt-get", ["-qq", "update"]);
+  run("apt-get", ["-qq", "download", "prometheus"], { cwd: folder });
+  run("dpkg-deb", ["--extract", readdirSync(folder)[0], "files"], { cwd: folder });
+  copyFileSync(join(folder, "files", "usr", "bin", "promtool"), "/usr/local/bin/promtool");
+  rmSync(folder, { recursive: true });
+}
+
 function setUpLab() {
   if (process.platform !== "linux") fail("the lab needs Linux");
   if (process.getuid() !== 0) fail("the lab makes network name spaces and mounts: run as root");
-  const missing = [...COMMANDS, ...BROWSER].filter(
-    ([command]) => spawnSync("sh", ["-c", `command -v ${command}`]).status !== 0,
-  );
+  const missing = [...COMMANDS, ...BROWSER].filter(([command]) => !hasCommand(command));
   if (missing.length > 0) {
     const packages = missing.map(([, name]) => name);
     say(`installing ${packages.join(", ")}`);
@@ -110,6 +135,7 @@ function setUpLab() {
       stdio: ["ignore", "ignore", "inherit"],
     });
   }
+  if (process.argv[3] === "browser" && !hasCommand("promtool")) installPromtool();
   run(join(ROOT, "test", "lab", "lab"), ["prepare", "quiet"]);
 }
 

@@ -5,20 +5,23 @@ import type { Command } from "../core/commands/command.ts";
 import type { IfMatch } from "../core/commands/change-set.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
 import { resolveService } from "../core/commands/resolve.ts";
-import { renewalAt } from "../core/ingress/plan-certificates.ts";
 import type { Certificate } from "../core/model/certificate.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { CertificateView, IngressRouteView } from "../contract/ingress.ts";
 import { certificateName, optionsOf } from "../core/model/ingress.ts";
 import { type State, versionKey } from "../core/model/world.ts";
+import { findProblems } from "../core/problems/find-problems.ts";
 import { accessLogStream } from "./access-log-stream.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
+import { certificateState, certificateView, certificateViews } from "./certificate-views.ts";
+import { healthMetricLines } from "./health-metrics.ts";
 import { collectTrafficStats, ingressStatsView } from "./ingress-stats.ts";
 import { renderMetrics } from "./metrics.ts";
 import type * as contract from "../contract/ingress.ts";
 import { summarizeService, serviceView } from "./services.ts";
-import type { ApiDependencies, ViewDependencies } from "./dependencies.ts";
-import { iso, optionalField } from "./view-helpers.ts";
+import type { ApiDependencies } from "./dependencies.ts";
+import { clusterViews, isVisible, stackLimitOf } from "./status.ts";
+import { optionalField } from "./view-helpers.ts";
 
 export function ingressHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -86,9 +89,11 @@ function trafficHandlers(deps: ApiDependencies) {
         query.service === undefined ? undefined : resolveService(backend.world().state, query.service).id;
       return ingressStatsView(backend.world().state, await collect(), serviceId);
     },
-    "GET /v1/metrics": async () => {
+    "GET /v1/metrics": async ({ actor }) => {
       const [collected, readings] = await Promise.all([collect(), backend.usage.readings()]);
-      return new Response(renderMetrics(backend.world(), collected, readings), {
+      const [views, stackLimit] = [clusterViews(deps), stackLimitOf(deps, actor)];
+      const problems = findProblems(views, backend.nowMs()).filter((problem) => isVisible(problem, stackLimit));
+      return new Response(renderMetrics(backend.world(), collected, readings, healthMetricLines(views, problems)), {
         headers: { "content-type": "text/plain; version=0.0.4; charset=utf-8", "cache-control": "no-store" },
       });
     },
@@ -122,42 +127,4 @@ function ingressRouteViews(state: State): readonly IngressRouteView[] {
     });
   });
   return views.sort((a, b) => (`${a.host}${a.path}` < `${b.host}${b.path}` ? -1 : 1));
-}
-
-/** Returns all certificates, sorted by name. */
-export function certificateViews({ backend }: ViewDependencies): readonly CertificateView[] {
-  return [...backend.world().state.certificate.values()]
-    .map((record) => certificateView(record, (name) => backend.jitterOf(name)))
-    .sort((a, b) => (a.name < b.name ? -1 : 1));
-}
-
-/**
- * Builds the view of a certificate. The source "own" means that a user supplied it, so davit does not renew it.
- * `jitterOf` must be the function that renewal planning uses, so that the view shows the same renewal time.
- */
-function certificateView(record: Certificate, jitterOf: (name: string) => number): CertificateView {
-  const { id, source, hosts, issuer, notBeforeMs, notAfterMs, lastError, nextTryAtMs, index } = record;
-  const renewsAtMs =
-    source === "own" || notBeforeMs === undefined || notAfterMs === undefined
-      ? undefined
-      : renewalAt(notBeforeMs, notAfterMs, jitterOf(id));
-  return {
-    name: id,
-    source,
-    hosts: [...hosts],
-    state: certificateState(record),
-    ...optionalField("issuer", issuer),
-    ...optionalField("notBefore", notBeforeMs === undefined ? undefined : iso(notBeforeMs)),
-    ...optionalField("notAfter", notAfterMs === undefined ? undefined : iso(notAfterMs)),
-    ...optionalField("renewsAt", renewsAtMs === undefined ? undefined : iso(Math.round(renewsAtMs))),
-    ...optionalField("trouble", lastError),
-    ...optionalField("nextTryAt", nextTryAtMs === undefined ? undefined : iso(nextTryAtMs)),
-    index,
-  };
-}
-
-/** A certificate that has been issued (`sealedPem`, its encrypted PEM) is `valid`, even if its renewal is failing. */
-function certificateState(record: Certificate | undefined): CertificateView["state"] {
-  if (record?.sealedPem !== undefined) return "valid";
-  return record?.lastError === undefined ? "waiting" : "failing";
 }

@@ -8,13 +8,14 @@ import type { TrafficStats } from "../core/model/traffic-stats.ts";
 import type { World } from "../core/model/world.ts";
 import { tasksIn } from "../core/usage/reading.ts";
 import { type NodeStatsResult, ingressStatsView } from "./ingress-stats.ts";
+import { headerLines, type MetricType, sampleLine } from "./prometheus-text.ts";
 import { iso } from "./view-helpers.ts";
 import type { NodeReading } from "./usage-backend.ts";
 import { volumeBackupView } from "./volumes/volume-backups.ts";
 
 type MetricFamily = {
   readonly name: string;
-  readonly type: "counter" | "gauge";
+  readonly type: MetricType;
   readonly help: string;
   readonly getValue: (stats: TrafficStats) => number;
 };
@@ -61,6 +62,7 @@ export function renderMetrics(
   world: World,
   nodeResults: readonly NodeStatsResult[],
   readings: readonly NodeReading[],
+  healthLines: readonly string[],
 ): string {
   const { services } = ingressStatsView(world.state, nodeResults);
   const rows = services.flatMap(({ service, nodes }) =>
@@ -89,6 +91,7 @@ export function renderMetrics(
         ),
       ),
     ),
+    ...healthLines,
     ...backupLines(world),
     ...usageLines(world, readings),
     ...headerLines("davit_ingress_scraped", "gauge", "1 if these metrics include the ingress proxy of the node"),
@@ -186,13 +189,4 @@ function counter(name: string, help: string, getValue: MetricFamily["getValue"])
 
 function gauge(name: string, help: string, getValue: MetricFamily["getValue"]): MetricFamily {
   return { name: `davit_ingress_${name}`, type: "gauge", help, getValue };
-}
-
-function headerLines(name: string, type: MetricFamily["type"], help: string): readonly string[] {
-  return [`# HELP ${name} ${help}`, `# TYPE ${name} ${type}`];
-}
-
-function sampleLine(name: string, labels: Readonly<Record<string, string>>, value: number): string {
-  const pairs = Object.entries(labels).map(([key, text]) => `${key}="${text.replace(/[\\"]/g, "\\$&")}"`);
-  return `${name}{${pairs.join(",")}} ${value}`;
 }

@@ -10,7 +10,7 @@ import { type ClusterViews, findProblems } from "../core/problems/find-problems.
 import type { Handlers } from "./bind.ts";
 import type { Actor } from "./context.ts";
 import { taskDataHint } from "./data-hint.ts";
-import { certificateViews } from "./ingress.ts";
+import { certificateViews } from "./certificate-views.ts";
 import { jobViews } from "./jobs.ts";
 import { nodeViews } from "./nodes.ts";
 import type { ApiDependencies, ViewDependencies } from "./dependencies.ts";

@@ -11,7 +11,7 @@ import { findProblems } from "../core/problems/find-problems.ts";
 import { Loop } from "../ports/loop.ts";
 import type { Handlers } from "./bind.ts";
 import { waitForAbort, type EventSink, eventStream } from "./event-stream.ts";
-import { certificateViews } from "./ingress.ts";
+import { certificateViews } from "./certificate-views.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { rolloutViews } from "./rollouts.ts";
 import { clusterViews, isVisible, stackLimitOf } from "./status.ts";

@@ -127,7 +127,7 @@ export const getIngressStats = endpoint("GET /v1/ingress/stats", {
 });
 
 export const getMetrics = endpoint("GET /v1/metrics", {
-  summary: "Metrics of nodes, tasks and ingress, in the text format of Prometheus",
+  summary: "Metrics of problems, nodes, services, jobs and ingress, in the text format of Prometheus",
   access: "read",
   sends: "text",
 });

@@ -81,7 +81,7 @@ describe("ingress statistics", () => {
       .trim()
       .split("\n")
       .filter((each) => !each.startsWith("#")))
-      expect(line).toMatch(/^[a-z_]+\{([a-z]+="[^"]*",?)+\} [0-9.e-]+$/);
+      expect(line).toMatch(/^[a-z_]+\{([a-z_]+="[^"]*",?)+\} [0-9.e-]+$/);
   });
 });
 
