@@ -11,6 +11,7 @@ import type { SealedCertificate } from "../core/commands/certificates.ts";
 import type { Command } from "../core/commands/command.ts";
 import type { PeerMeasurement } from "../core/mesh/evaluate-peer.ts";
 import type { PackedBackup } from "../core/model/backup.ts";
+import type { ConnectionFailure } from "../core/model/errors.ts";
 import type { NodeId, TaskId, TokenId } from "../core/model/ids.ts";
 import type { NodeTrafficStats } from "../core/model/traffic-stats.ts";
 import type { AuditDraft, AuditEntry, DavitEvent, Node, SshAddress, Volume } from "../core/model/records.ts";
@@ -246,6 +247,7 @@ export type JoiningHost = {
 export type NodeContact = {
   /** Why the node is disconnected, or which data cannot be sent to it. Empty if there is no problem. */
   readonly message: string;
+  readonly failure?: ConnectionFailure | undefined;
   /** True if the versions of the agent and the coordinator are incompatible. */
   readonly needsUpgrade: boolean;
   /** Set if the node refuses this coordinator: the reason, and the command that fixes it. */

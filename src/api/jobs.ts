@@ -165,7 +165,8 @@ export function jobProgress(world: World, service: Service, tasks: readonly Task
     return { ...counts, ...activeRunProgress(world, lastRun, tasks, `${completed} of ${requiredCompletions}`) };
   const ok = lastRun.state === "succeeded";
   const message = `run ${lastRun.number} ${lastRun.state}${lastRun.message === "" ? "" : `: ${lastRun.message}`}`;
-  return { ...counts, state: "converged", done: true, ok, message };
+  const result = lastRun.state === "cancelled" ? ({ result: "cancelled" } as const) : {};
+  return { ...counts, state: "converged", done: true, ok, ...result, message };
 }
 
 /**

@@ -246,6 +246,7 @@ function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonl
     ...optionalField("conditions", conditions.length === 0 ? undefined : conditions),
     ...optionalField("engineTrouble", engineError),
     ...(contact.needsUpgrade ? { needsUpgrade: true as const } : {}),
+    ...optionalField("connectionFailure", contact.failure),
     ...optionalField("refusal", contact.refusal),
     routesStale,
     ...optionalField("unseenSince", status?.lastSeenAtMs === undefined ? undefined : iso(status.lastSeenAtMs)),
@@ -280,9 +281,10 @@ type ConditionViews = NonNullable<NodeView["conditions"]>;
 function conditionViews({ state, presence }: World, { id }: Node): ConditionViews {
   if (presence.get(id) !== "ready") return [];
   return CONDITION_NAMES.flatMap((name) => {
-    const { reason, sinceMs } = state.nodeStatus.get(id)?.conditions?.[name] ?? {};
+    const { reason, isReadOnly, sinceMs } = state.nodeStatus.get(id)?.conditions?.[name] ?? {};
     if (reason === undefined) return [];
-    return [{ name, reason, ...optionalField("since", sinceMs === undefined ? undefined : iso(sinceMs)) }];
+    const since = sinceMs === undefined ? undefined : iso(sinceMs);
+    return [{ name, reason, ...optionalField("isReadOnly", isReadOnly), ...optionalField("since", since) }];
   });
 }
 

@@ -32,7 +32,7 @@ import { compareTasks, taskView } from "./tasks.ts";
 /** After this many failed attempts, a task counts as failing persistently. */
 const PERSISTENT_FAILURE_ATTEMPTS = 3;
 
-type Outcome = Pick<ProgressView, "state" | "done" | "ok" | "message">;
+type Outcome = Pick<ProgressView, "state" | "done" | "ok" | "result" | "message">;
 
 /**
  * Returns the progress of a service. With `waitMonitor`, the service is not done until the rollout's monitor period has
@@ -108,7 +108,7 @@ function stopOutcome(world: World, tasks: readonly Task[]): Outcome {
       message: stoppingMessage(remainingTasks.length - unreachableCount),
     };
   const suffix = unreachableCount === 0 ? "" : "; tasks on nodes that cannot be reached stop when those nodes are back";
-  return { state: "converged", done: true, ok: true, message: `stopped${suffix}` };
+  return { state: "converged", done: true, ok: true, result: "stopped", message: `stopped${suffix}` };
 }
 
 /**
@@ -272,6 +272,7 @@ function convergedOutcome(
       state: "converged",
       done: true,
       ok: true,
+      result: "completed",
       message: `completed; davit start ${service.name} runs it again`,
     };
   return {

@@ -5,7 +5,7 @@ import { describeSpecChange } from "../core/commands/stacks/describe-change.ts";
 import { resolveService } from "../core/commands/resolve.ts";
 import { abortRollout, pauseRollout, promoteRollout, resumeRollout } from "../core/commands/rollouts.ts";
 import { specOf, versionsOf } from "../core/commands/versions.ts";
-import { isInProgress, phaseOf } from "../core/facts/rollouts.ts";
+import { supersedeCauseOf, isInProgress, phaseOf } from "../core/facts/rollouts.ts";
 import type { Service, ServiceVersion } from "../core/model/records.ts";
 import type { RolloutDetailView, RolloutView, VersionHistoryView } from "../contract/rollouts.ts";
 import type { Rollout } from "../core/model/rollout.ts";
@@ -128,6 +128,7 @@ function versionView(
     ...optionalField("reason", version.reason),
     ...optionalField("source", version.source),
     createdAt: iso(version.createdAtMs),
+    ...(supersedeCauseOf(version) === "rollback" ? { wasRolledBack: true as const } : {}),
     ...optionalField(
       "outcome",
       outcome === undefined ? undefined : { state: outcome.state, message: outcome.message, at: iso(outcome.atMs) },

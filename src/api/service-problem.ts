@@ -10,6 +10,7 @@ import { engineCondition } from "../core/facts/nodes.ts";
 import { CLEAN_EXIT_MESSAGE } from "../core/facts/restarts.ts";
 import { formatSpan, isPausedByFailure, progressDeadlineMs } from "../core/facts/rollouts.ts";
 import {
+  failureCauseOf,
   hasEndedEarly,
   hasFailed,
   hasTerminated,
@@ -17,6 +18,7 @@ import {
   isHealthy,
   isImageFailure,
   isOnLostNode,
+  isStartFailure,
   isStranded,
   taskName,
   templateOf,
@@ -44,8 +46,8 @@ type Rule = {
 };
 
 /**
- * The first matching rule wins. A task that is being retried keeps the failure reason of its previous attempt until its
- * container runs. So the rules check that reason as well as the state, and the hint always fits the reason. A
+ * The first matching rule wins. A task that is being retried keeps the failure cause of its previous attempt until its
+ * container runs. So the rules check that cause as well as the state, and the hint always fits the reason. A
  * "stranded" task is down and cannot be restarted, because Docker does not respond on its node.
  */
 const RULES: readonly Rule[] = [
@@ -71,18 +73,17 @@ const RULES: readonly Rule[] = [
     hint: "the task runs, but cannot be reached: correct the Compose file and deploy it again",
   },
   {
-    applies: (_, status) => hasFailed(status) && isImageFailure(status?.reason ?? ""),
+    applies: (_, status) => hasFailed(status) && isImageFailure(failureCauseOf(status)),
     cause: "image",
     hint: "change the service's image to one that the nodes can pull",
   },
   {
-    applies: (_, status) =>
-      status?.state === "rejected" || (hasFailed(status) && /^(start|create) container/.test(status?.reason ?? "")),
+    applies: (_, status) => hasFailed(status) && isStartFailure(failureCauseOf(status)),
     cause: "container_start",
     hint: "the node cannot start the container: remove the cause there, or correct the Compose file and deploy it again",
   },
   {
-    applies: (_, status) => status?.healthy === false || status?.reason.startsWith("unhealthy") === true,
+    applies: (_, status) => status?.healthy === false || failureCauseOf(status) === "health_check",
     cause: "health_check",
     hint: "read the task's logs, then correct the program or its health check",
   },
@@ -139,10 +140,7 @@ function liveTaskProblem(
       view.reason === "" || (view.state === "running" && view.healthy === undefined && !isOnLostNode(world, task));
     const reason = `${view.name}: ${isRetry ? `it ended, and is starting again (attempt ${view.attempt})` : view.reason}`;
     const template = templateOf(state, task);
-    const mayNeedData =
-      cause === "placement" ||
-      cause === "node_lost" ||
-      (cause === "container_start" && task.volumes.some((name) => reason.includes(`volume ${name} `)));
+    const mayNeedData = cause === "placement" || cause === "node_lost" || view.failureCause === "volume";
     const hint = (mayNeedData ? taskDataHint(world, nowMs, task) : undefined) ?? generalHint;
     return {
       cause,
@@ -203,8 +201,8 @@ function endedProblem(world: World, service: Service, liveTasks: readonly Task[]
 }
 
 /** Describes a crash loop in the same way whether its task is running, has failed or is being replaced. */
-function crashLoopProblem(world: World, service: Service, { task, reason }: CrashLoop): ServiceView["problem"] {
-  const isUnhealthy = reason.startsWith("unhealthy");
+function crashLoopProblem(world: World, service: Service, { task, reason, cause }: CrashLoop): ServiceView["problem"] {
+  const isUnhealthy = cause === "health_check";
   const correction = isUnhealthy ? "the program or its health check" : "the service's image, command or settings";
   return {
     cause: isUnhealthy ? "health_check" : "exit",

@@ -5,7 +5,7 @@ import { nodesWithoutOneOffs } from "../core/commands/one-off.ts";
 import { rebalance } from "../core/commands/rebalance.ts";
 import { findByNameOrId, resolveService, resolveTask } from "../core/commands/resolve.ts";
 import { engineCondition, isLost, nodesBehind } from "../core/facts/nodes.ts";
-import { hasTerminated, isOnSilentNode, isPresent, shownState, taskName } from "../core/facts/tasks.ts";
+import { failureCauseOf, hasTerminated, isOnSilentNode, isPresent, shownState, taskName } from "../core/facts/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { Node, Task, TaskState, TaskStatus } from "../core/model/records.ts";
 import type { TaskView } from "../contract/tasks.ts";
@@ -104,6 +104,9 @@ export function taskView(world: World, task: Task): TaskView {
     stateAt: iso(status?.stateAtMs ?? task.assignedAtMs ?? task.createdAtMs),
     attempt: status?.attempt ?? 0,
     reason: reasonFor(world, task, status),
+    ...optionalField("failureCause", failureCauseOf(status)),
+    ...optionalField("lastFailure", lastFailureOf(status)),
+    ...(task.desired === "running" && task.deregistration !== undefined ? { isDeregistering: true as const } : {}),
     ...(isOnSilentNode(world, task) ? { nodeSilent: true as const } : optionalField("healthy", healthOf(status))),
     ...optionalField("exitCode", status?.exitCode),
     ...optionalField("nodeId", nodeId),
@@ -119,6 +122,11 @@ export function taskView(world: World, task: Task): TaskView {
     ...optionalField("probeAnswer", status?.probeAnswer),
     createdAt: iso(task.createdAtMs),
   };
+}
+
+function lastFailureOf(status: TaskStatus | undefined): TaskView["lastFailure"] {
+  const { reason = "", lastOutput } = status?.failureHistory ?? {};
+  return reason === "" ? undefined : { reason, ...optionalField("lastOutput", lastOutput) };
 }
 
 /** `status.outage` is a failure that the agent detected while Docker was not responding. */

@@ -156,17 +156,14 @@ export function renderHistory(versions: readonly VersionHistoryView[], nowMs: nu
   );
 }
 
-/** Matches the outcome message of a version that was replaced by a manual or automatic rollback. */
-const ROLLBACK_REASON = /^(?:rolled back|version \d+ failed)/;
-
 /**
  * Returns the text for the RESULT column. In the API, `rolled_back` is the state of the version that a rollback
  * returned to, so it is shown as "restored".
  */
-function outcomeOf({ outcome }: VersionHistoryView): string {
+function outcomeOf({ outcome, wasRolledBack }: VersionHistoryView): string {
   if (outcome?.state === "rolled_back") return "restored";
   if (outcome?.state === "rolling_back") return "restoring";
-  if (outcome?.state === "superseded" && ROLLBACK_REASON.test(outcome.message)) return "rolled back";
+  if (wasRolledBack === true) return "rolled back";
   return outcome?.state.replaceAll("_", " ") ?? "";
 }
 

@@ -301,7 +301,7 @@ function notConvergedError(
   const name = first.service;
   // A first deployment has no version to roll back to, and an automatic rollback has already happened.
   const isFirstVersion = first.tasks.length > 0 && first.tasks.every(({ specVersion }) => specVersion === 1);
-  if (!isUnschedulable && moreSuffix === "" && /^run \d+ cancelled/.test(first.message))
+  if (!isUnschedulable && moreSuffix === "" && first.result === "cancelled")
     return new DavitError("rollout_failed", `${name}: ${first.message}`, {
       hint: `davit job run ${name} starts a new run`,
     });

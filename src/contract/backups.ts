@@ -21,6 +21,8 @@ export const volumeBackupSchema = z
     bytes: optional(integer),
     /** Warnings about backup settings that had no effect in the last backup. Absent if there are none. */
     warnings: optional(z.array(text)),
+    /** Set while old backups are kept because the volume has lost more than half of its data. */
+    hasShrunk: optional(z.literal(true)),
     /** The reasons why backups cannot work with the current settings. Absent if none is known. */
     obstacles: optional(z.array(text)),
     /** When the next backup is due. Absent without a schedule. */
@@ -43,7 +45,17 @@ export const volumeBackupSchema = z
      * One entry for each kind of operation (backup, verify, restore) that failed the last time it ran. Absent if there
      * are none.
      */
-    failures: optional(z.array(z.object({ kind: backupOperationSchema, at: timestamp, message: text }))),
+    failures: optional(
+      z.array(
+        z.object({
+          kind: backupOperationSchema,
+          at: timestamp,
+          message: text,
+          /** `refused`: the volume is new or empty. `data_deleted`: a failed restore may have deleted its data. */
+          cause: optional(z.enum(["refused", "data_deleted"])),
+        }),
+      ),
+    ),
   })
   .openapi("VolumeBackup");
 /** The backup status of a volume in API responses. */

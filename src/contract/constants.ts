@@ -87,7 +87,25 @@ export type ErrorKind =
   /** A node's disk has no space for the data of a volume. */
   | "no_space"
   /** Like `no_space`, but the new data would fit if the volume's existing data on that node were deleted. */
-  | "no_space_for_both";
+  | "no_space_for_both"
+  /** A backup was refused, because a new or empty volume could displace earlier backups. */
+  | "backup_refused";
+
+/**
+ * Why an attempt of a task has ended. `image_unknown` means that the registry lacks or denies the image, which is the
+ * same on every node. `container_runtime` is a failure to start that comes from runc or containerd.
+ */
+export const TASK_FAILURE_CAUSES = [
+  "image_unknown",
+  "image_pull",
+  "volume",
+  "container_runtime",
+  "container_start",
+  "health_check",
+  "external_stop",
+  "exit",
+] as const;
+export type TaskFailureCause = (typeof TASK_FAILURE_CAUSES)[number];
 
 /** Error codes are part of the public API: add new ones, but never rename one. */
 export type ErrorCode =

@@ -42,13 +42,28 @@ const nodeSchema = z
      * disconnected.
      */
     conditions: optional(
-      z.array(z.object({ name: z.enum(NODE_CONDITIONS), reason: text, since: optional(timestamp) })),
+      z.array(
+        z.object({
+          name: z.enum(NODE_CONDITIONS),
+          reason: text,
+          isReadOnly: optional(z.literal(true)),
+          since: optional(timestamp),
+        }),
+      ),
     ),
     /**
      * Set if the node is disconnected because its agent is incompatible with this coordinator. `davit upgrade` fixes
      * that.
      */
     needsUpgrade: optional(z.literal(true)),
+    /** Why the node is disconnected, if the cause has a remedy of its own. */
+    connectionFailure: optional(
+      z.discriminatedUnion("kind", [
+        z.object({ kind: z.literal("host_key_changed"), fingerprint: text }),
+        z.object({ kind: z.literal("address_changed"), address: text }),
+        z.object({ kind: z.literal("jump_host_unreachable") }),
+      ]),
+    ),
     /**
      * Set if the node refuses this coordinator because it has accepted another coordinator. The message includes the
      * command that fixes the problem.

@@ -56,6 +56,8 @@ const versionSchema = z.object({
   source: optional(versionSourceSchema),
   createdAt: timestamp,
   outcome: optional(z.object({ state: rolloutStateSchema, message: text, at: timestamp })),
+  /** Set if a manual or automatic rollback has replaced this version. */
+  wasRolledBack: optional(z.literal(true)),
   /** The previous stored version. `changes` lists the differences from it. */
   comparedTo: optional(integer),
   changes: z.array(text),

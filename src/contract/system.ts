@@ -99,6 +99,8 @@ export const progressSchema = z
     ]),
     done: z.boolean(),
     ok: z.boolean(),
+    /** Set if the service has converged without running tasks: it is stopped, has completed, or its run was cancelled. */
+    result: optional(z.enum(["stopped", "completed", "cancelled"])),
     /** What the service is waiting for, or why it failed. Never empty while `done` is false. */
     message: text,
     desired: integer,

@@ -5,7 +5,7 @@ import { z } from "@hono/zod-openapi";
 import { optional, text, timestamp, integer } from "./response-fields.ts";
 import { endpoint, booleanParam, integerParam } from "./endpoint.ts";
 import { shortText } from "./fields.ts";
-import { TASK_STATES } from "./constants.ts";
+import { TASK_FAILURE_CAUSES, TASK_STATES } from "./constants.ts";
 import type { Infer } from "./infer.ts";
 
 export const hostPortSchema = z.object({
@@ -40,6 +40,12 @@ export const taskSchema = z
     attempt: integer,
     /** Why the task is not running normally, for example because it is waiting, has failed, or its node is lost. */
     reason: text,
+    /** Why the last attempt ended. Absent once the next attempt runs, unless its health check fails. */
+    failureCause: optional(z.enum(TASK_FAILURE_CAUSES)),
+    /** The reason and output of the last failed attempt. They stay while later attempts run. */
+    lastFailure: optional(z.object({ reason: text, lastOutput: optional(text) })),
+    /** Set while the task is being removed from load balancing, before it is stopped. */
+    isDeregistering: optional(z.literal(true)),
     healthy: optional(z.boolean()),
     exitCode: optional(integer),
     nodeId: optional(text),

@@ -2,7 +2,7 @@
 // A "world" is the stored state plus runtime data such as node reachability. To "seal" a value is to encrypt it.
 
 import { inspectCertificate } from "../certificates/inspect.ts";
-import type { Backend, TaskExecOptions, TaskLogLine, TaskLogOptions } from "../api/backend.ts";
+import type { Backend, NodeContact, TaskExecOptions, TaskLogLine, TaskLogOptions } from "../api/backend.ts";
 import type { CommandContext } from "../core/commands/command.ts";
 import { mountsVolume } from "../core/commands/volumes/volume-users.ts";
 import type { NodeRemoval } from "../core/commands/volumes/node-data.ts";
@@ -41,6 +41,7 @@ export type BackendInput = {
     | "worldOf"
     | "onChange"
     | "statusMessageOf"
+    | "connectionFailureOf"
     | "needsUpgrade"
     | "rejectionReasonOf"
     | "coordinatorPauseOf"
@@ -56,7 +57,7 @@ export type BackendInput = {
   /** Returns the reason why the host of a removed node has not been cleaned up yet. */
   readonly cleanupMessageOf: (id: NodeId) => string;
   /** If davit has found a lost node at a new address, returns the command with which a user can set that address. */
-  readonly addressAdviceFor: (node: Node) => string | undefined;
+  readonly addressAdviceFor: (node: Node) => { readonly message: string; readonly address: string } | undefined;
   readonly links: AccessLinks;
   readonly shell: (node: Node) => Promise<HostCommands>;
   readonly seal: (text: string) => string;
@@ -168,7 +169,7 @@ async function readAudit(
 function nodeContact(input: BackendInput, id: NodeId): ReturnType<Backend["nodeContact"]> {
   const { coordinator } = input;
   return {
-    message: contactMessage(input, id),
+    ...connectionStatus(input, id),
     needsUpgrade: coordinator.needsUpgrade(id),
     refusal: coordinator.rejectionReasonOf(id),
     pause: coordinator.coordinatorPauseOf(id),
@@ -176,11 +177,13 @@ function nodeContact(input: BackendInput, id: NodeId): ReturnType<Backend["nodeC
   };
 }
 
-function contactMessage(input: BackendInput, id: NodeId): string {
+function connectionStatus(input: BackendInput, id: NodeId): Pick<NodeContact, "message" | "failure"> {
   const { node: nodes, removedNode } = input.queue.state;
-  if (removedNode.has(id)) return input.cleanupMessageOf(id);
+  if (removedNode.has(id)) return { message: input.cleanupMessageOf(id) };
   const [node, message] = [nodes.get(id), input.coordinator.statusMessageOf(id)];
-  return node === undefined || message === "" ? message : (input.addressAdviceFor(node) ?? message);
+  const advice = node === undefined || message === "" ? undefined : input.addressAdviceFor(node);
+  if (advice === undefined) return { message, failure: input.coordinator.connectionFailureOf(id) };
+  return { message: advice.message, failure: { kind: "address_changed", address: advice.address } };
 }
 
 function sealCertificate(

@@ -3,7 +3,7 @@
 
 import type { CoordinatorPause } from "../core/lease/acceptance.ts";
 import { isLost, nodesBehind } from "../core/facts/nodes.ts";
-import type { DavitError } from "../core/model/errors.ts";
+import type { ConnectionFailure, DavitError } from "../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "../core/model/ids.ts";
 import type { NextRunTime } from "../core/model/job.ts";
 import type { EpochChain } from "../core/model/lease.ts";
@@ -205,6 +205,10 @@ export class Coordinator {
   statusMessageOf(id: NodeId): string {
     if (!this.#sessions.isOpen(id)) return this.rejectionReasonOf(id) ?? this.#sessions.connectionErrorOf(id);
     return [...this.#sessions.assignmentProblemsOf(id), ...this.#routes.problems].join("; ");
+  }
+
+  connectionFailureOf(id: NodeId): ConnectionFailure | undefined {
+    return this.#sessions.connectionFailureOf(id);
   }
 
   /** If the node refuses this coordinator, returns the reason and the command that fixes it. */

@@ -3,7 +3,7 @@
 // cluster's key, the user `davit` and pinned host keys.
 
 import type { Duplex } from "node:stream";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { DavitError, NodeConnectionError, reasonOf } from "../core/model/errors.ts";
 import type { Node } from "../core/model/records.ts";
 import type { ExecResult, HostShell } from "../ports/host-shell.ts";
 import type { AgentDialer, ControlStream } from "../ports/node-session.ts";
@@ -241,18 +241,16 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   }
 }
 
-const JUMP_HOST_ERROR_PREFIX = "cannot connect to the jump host ";
-
 /**
  * Adds the words "the jump host" to the error message if the connection to a jump host failed. Otherwise users would
  * mistake the address in the message for the node's address.
  */
 function withJumpHostNamed(error: unknown, jump: readonly SshTarget[]): unknown {
   if (!(error instanceof DavitError)) return error;
-  const { code, kind, hint, message } = error;
+  const { hint, message } = error;
   if (!jump.some((hop) => message.startsWith(`cannot connect to ${formatTarget(hop)}: `))) return error;
-  const text = message.replace("cannot connect to ", JUMP_HOST_ERROR_PREFIX);
-  return new DavitError(code, text, { kind, hint, cause: error });
+  const text = message.replace("cannot connect to ", "cannot connect to the jump host ");
+  return new NodeConnectionError(text, { kind: "jump_host_unreachable" }, error, hint);
 }
 
 /**
@@ -264,11 +262,12 @@ function withRemedy(error: unknown, name: string): unknown {
   const { code, kind, message } = error;
   const reinstall = `If the host was reinstalled, run davit node rm --force ${name}, then add it`;
   // If a jump host failed, the node itself may be healthy, so do not advise removing the node.
-  const isJumpHost = message.startsWith(JUMP_HOST_ERROR_PREFIX);
+  const isJumpHost = error instanceof NodeConnectionError && error.failure.kind === "jump_host_unreachable";
   if (kind === "ssh_keys_refused" && !isJumpHost)
     return new DavitError(code, `${message}. ${reinstall}`, { kind, cause: error });
   if (kind !== "host_key_changed") return error;
   const fingerprint = presentedFingerprint(error) ?? "FINGERPRINT";
   const accept = `If it only has a new key, run davit node update ${name} --host-key ${fingerprint}`;
-  return new DavitError(code, [message, ...(isJumpHost ? [] : [reinstall]), accept].join(". "), { kind, cause: error });
+  const text = [message, ...(isJumpHost ? [] : [reinstall]), accept].join(". ");
+  return new NodeConnectionError(text, { kind, fingerprint }, error);
 }

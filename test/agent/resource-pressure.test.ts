@@ -24,8 +24,8 @@ test.each([
 test("a node with a read-only disk reports the condition 'disk', with a label and remedy specific to read-only disks", () => {
   const fileSystems = [{ path: "/data", bytes: PLENTY, inodes: PLENTY, isReadOnly: true }];
   const reason = diskPressure({ fileSystems, memoryBytes: PLENTY }, false) ?? "";
-  expect(conditionLabels([{ name: "disk", reason }])).toBe("disk read-only");
-  expect(describeCondition("disk", { reason })).toMatch(/^the disk of \/data is read-only, .*dmesg/);
+  expect(conditionLabels([{ name: "disk", reason, isReadOnly: true }])).toBe("disk read-only");
+  expect(describeCondition("disk", { reason, isReadOnly: true })).toMatch(/^the disk of \/data is read-only, .*dmesg/);
 });
 
 test("a node's memory counts as low only if both the free fraction and the free amount are small", () => {

@@ -38,6 +38,9 @@ test.each([
   [{ state: "running", healthy: false, reason: "unhealthy: status 500" }, "health check", "health_check"],
   [{ state: "preparing", attempt: 2, reason: "unhealthy: status 500" }, "health check", "health_check"],
   [{ state: "running", healthy: true, reason: "nothing listens on port 81" }, "cannot be reached", "not_listening"],
+  [{ state: "rejected", reason: "other words", failureCause: "image_pull" }, "change the service's image", "image"],
+  [{ state: "failed", reason: "other words", failureCause: "health_check" }, "health check", "health_check"],
+  [{ state: "failed", reason: "unhealthy food", failureCause: "exit" }, "read the task's logs", "exit"],
   [{ state: "failed", reason: "exit code 1" }, "read the task's logs", "exit"],
 ] as const)(
   "a service whose task has the status %j reports that task, its reason and a hint",

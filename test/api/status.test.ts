@@ -7,7 +7,6 @@ import { readEvents, type ServerEvent } from "../../src/client/sse.ts";
 import { createTransport } from "../../src/client/transport.ts";
 import { getStatus } from "../../src/contract/status.ts";
 import type { WatchState } from "../../src/contract/watch.ts";
-import { ADOPTION_REASON } from "../../src/core/restore/adopt-service.ts";
 import { Harness } from "../cli/harness.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
@@ -179,7 +178,7 @@ test("when a restored coordinator adopts a service that it found on the nodes, t
   await deploy(client, stackOf("shop", [serviceOf("shop", "web")]));
   backend.run(20_000);
   const { serviceVersion } = backend.model.state;
-  for (const record of serviceVersion.values()) serviceVersion.set(record.id, { ...record, reason: ADOPTION_REASON });
+  for (const record of serviceVersion.values()) serviceVersion.set(record.id, { ...record, isAdopted: true });
   expect((await client("GET /v1/status")).problems).toMatchObject([{ kind: "service_adopted" }]);
   await deploy(client, stackOf("shop", [serviceOf("shop", "web", { labels: { new: "yes" } })]));
   backend.run(20_000);

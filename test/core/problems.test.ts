@@ -193,6 +193,7 @@ test("a node gets a warning when its container runtime fails, unless the service
     state: "rejected",
     stateAt: day(2),
     reason: "runc: not found",
+    failureCause: "container_runtime",
   } as const;
   const running = { ...rejected, nodeId: "n2", state: "running", stateAt: day(3), reason: "" } as const;
   const reasonsWith = (...tasks: ClusterViews["tasks"]): readonly string[] =>
@@ -211,10 +212,11 @@ test("when Docker is down on a node with a full disk, the reported problem sugge
   expect(problems.find(({ kind }) => kind === "node_engine_down")?.remedy).toContain("Free disk space");
 });
 
-test.each(["davit node update n1 --host-key SHA256:a+b/c", "davit node update n1 --address 192.0.2.22:2222"])(
-  "when a lost node's status message contains the command '%s', the reported problem suggests only that command",
-  (command) => {
-    const [problem] = problemsIn({ nodes: [nodeView("n1", { presence: "lost", message: `it changed: ${command}` })] });
-    expect(problem?.remedy.match(/davit .*/)?.[0]).toBe(command);
-  },
-);
+test.each([
+  [{ kind: "host_key_changed", fingerprint: "SHA256:a+b/c" }, "davit node update n1 --host-key SHA256:a+b/c"],
+  [{ kind: "address_changed", address: "192.0.2.22:2222" }, "davit node update n1 --address 192.0.2.22:2222"],
+  [{ kind: "jump_host_unreachable" }, undefined],
+] as const)("for a lost node with the failure %j, the only suggested command is %s", (connectionFailure, command) => {
+  const [problem] = problemsIn({ nodes: [nodeView("n1", { presence: "lost", connectionFailure })] });
+  expect(problem?.remedy.match(/davit .*/)?.[0]).toBe(command);
+});

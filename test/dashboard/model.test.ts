@@ -21,10 +21,10 @@ test("the dashboard keeps showing a task's failure reason while the task restart
     revision: 1,
     tasks: { set: tasks.map((task) => ({ ...task, ...change })), removed: [] },
   });
-  const again = { state: "running", attempt: 2, reason: "" };
+  const again = { state: "running", attempt: 2, reason: "is starting", lastFailure: { reason: "exit code 1" } };
   const trying = applyWatchState(applyWatchState(undefined, event({})), event(again));
   expect([...trying.tasks.values()]).toMatchObject([{ reason: "exit code 1" }]);
-  expect([...applyWatchState(trying, event({ ...again, healthy: true })).tasks.values()]).toMatchObject([
+  expect([...applyWatchState(trying, event({ ...again, reason: "", healthy: true })).tasks.values()]).toMatchObject([
     { reason: "" },
   ]);
 });

@@ -159,6 +159,7 @@ class FakeCluster {
         return () => void this.#listeners.delete(listener);
       },
       statusMessageOf: () => "",
+      connectionFailureOf: () => undefined,
       needsUpgrade: () => false,
       rejectionReasonOf: () => undefined,
       coordinatorPauseOf: () => undefined,

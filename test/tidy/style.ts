@@ -127,6 +127,11 @@ export const RULES: readonly Rule[] = [
   never("makes no HTML of text", /innerHTML|outerHTML|insertAdjacentHTML/i, (path) =>
     path.startsWith("src/dashboard/"),
   ),
+  never(
+    "uses typed fields instead of the wording of a reason",
+    /\b(reason|message|remedy|hint)\??\.(includes|startsWith|endsWith|match)\(["`/]|\/\.(test|exec)\([\w.?]*\.(reason|message)\b/,
+    (path) => /^src\/(api|cli|dashboard|core\/(problems|plan))\//.test(path),
+  ),
   never("is pure in core", IMPURE, (path) => path.startsWith("src/core/")),
   never(
     "waits for ports only where the simulator runs it",

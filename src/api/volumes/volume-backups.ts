@@ -20,6 +20,7 @@ import {
 } from "../../core/commands/volumes/volume-backups.ts";
 import { backupObstacles } from "../../core/facts/backup-obstacles.ts";
 import { isSameSnapshot } from "../../core/facts/volume-backups.ts";
+import { backupFailureCauseOf } from "../../core/facts/volume-backups.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
@@ -144,14 +145,16 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
   const record = state.volumeBackup.get(volume.id);
   if (volume.perReplica === true || (record === undefined && volume.backup === undefined)) return undefined;
   const { lastBackup, lastVerification, nextRuns: dueTimes, run, lastFailures: failuresByKind = {} } = record ?? {};
-  const failures = Object.entries(failuresByKind).map(([kind, { atMs, message }]) => {
-    return { kind: kind as BackupRun["kind"], at: iso(atMs), message };
+  const failures = Object.entries(failuresByKind).map(([kind, failure]) => {
+    const cause = optionalField("cause", backupFailureCauseOf(failure));
+    return { kind: kind as BackupRun["kind"], at: iso(failure.atMs), message: failure.message, ...cause };
   });
   const obstacles = [...backupObstacles(state, volume), repositoryCheckFailure(state, volume) ?? []].flat();
   return {
     ...optionalField("repository", repositoryOf(volume, record)),
     ...(obstacles.length === 0 ? {} : { obstacles }),
     ...optionalField("warnings", repositoryOf(volume, record) === undefined ? undefined : lastBackup?.warnings),
+    ...(record?.beforeShrinking === undefined ? {} : { hasShrunk: true as const }),
     ...(lastBackup === undefined
       ? {}
       : { lastAt: iso(lastBackup.atMs), snapshot: lastBackup.snapshot, bytes: lastBackup.bytes }),

@@ -153,7 +153,7 @@ function formatTaskStatus(task: TaskView, paint: Paint): string {
 
 function formatServiceSummary(service: ProgressView, paint: Paint): string {
   // A stopped or completed service has no task that could be healthy, so its line has no healthy count.
-  if (service.state === "converged" && /^(stopped|completed)\b/.test(service.message))
+  if (service.result === "stopped" || service.result === "completed")
     return `${service.service}: ${paint(toneOfService(service), sanitize(service.message))}`;
   const label = STATE_LABELS[service.state] ?? service.state.replaceAll("_", " ");
   const heading = `${service.service}: ${paint(toneOfService(service), label)}`;

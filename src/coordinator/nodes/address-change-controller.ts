@@ -32,10 +32,12 @@ export class AddressChangeController extends Controller {
   }
 
   /** Returns the node's new address and the command that sets it, or undefined if none is known. */
-  adviceFor({ id, name, address }: Node): string | undefined {
+  adviceFor({ id, name, address }: Node): { readonly message: string; readonly address: string } | undefined {
     const host = this.#newHosts.get(id);
     if (host === undefined || host === address.host) return undefined;
-    return `${name} now sends its packets from ${host}. To use this address, run davit node update ${name} --address ${formatAddress({ ...address, host })}`;
+    const newAddress = formatAddress({ ...address, host });
+    const message = `${name} now sends its packets from ${host}. To use this address, run davit node update ${name} --address ${newAddress}`;
+    return { message, address: newAddress };
   }
 
   protected async reconcile(): Promise<number> {

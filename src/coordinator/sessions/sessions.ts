@@ -2,7 +2,7 @@
 // lease is about to expire. After commits, sends the changed assignments (the tasks to run) and routes (the network
 // configuration).
 
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { type ConnectionFailure, DavitError, NodeConnectionError, reasonOf } from "../../core/model/errors.ts";
 import { asId, type NodeId } from "../../core/model/ids.ts";
 import type { Change, Node } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
@@ -27,6 +27,7 @@ type NodeConnection = {
   session: NodeSession | undefined;
   /** The result of the last connection attempt. Users see it while the node is disconnected. */
   message: string;
+  failure?: ConnectionFailure | undefined;
   needsUpgrade: boolean;
   attempt: number;
   timer: Timer | undefined;
@@ -138,6 +139,11 @@ export class Sessions {
     return connection.session === undefined ? connection.message : "";
   }
 
+  /** Returns why the last attempt to connect failed, if the cause has a remedy of its own. */
+  connectionFailureOf(id: NodeId): ConnectionFailure | undefined {
+    return this.#connections.get(id)?.failure;
+  }
+
   /** True if the last attempt failed because the agent and coordinator versions are incompatible. */
   needsUpgrade(id: NodeId): boolean {
     const connection = this.#connections.get(id);
@@ -236,6 +242,7 @@ export class Sessions {
       await this.#openSession(connection, stream);
     } catch (error) {
       connection.message = reasonOf(error);
+      connection.failure = error instanceof NodeConnectionError ? error.failure : undefined;
       connection.needsUpgrade = error instanceof DavitError && error.code === "not_supported";
       this.#input.context.log.debug("not connected", { node: connection.node.name, reason: connection.message });
     } finally {
@@ -257,6 +264,7 @@ export class Sessions {
     const previousSession = connection.session;
     connection.session = session;
     connection.message = "";
+    connection.failure = undefined;
     connection.attempt = 0;
     previousSession?.close("replaced by a newer connection");
     this.#input.onConnected(connection.node.id);

@@ -151,7 +151,8 @@ async function backUp(
       () => "",
       (error: unknown) => `; the incomplete snapshot ${snapshot} could not be marked as such: ${reasonOf(error)}`,
     );
-    if (readFailure === undefined) throw new DavitError("conflict", `${emptyVolumeRefusal(name)}${markingError}`);
+    if (readFailure === undefined)
+      throw new DavitError("conflict", `${emptyVolumeRefusal(name)}${markingError}`, { kind: "backup_refused" });
     const failure = `cannot read these files on ${node.name}: ${readFailure}. Repair or delete them; no old backup was removed`;
     throw new DavitError("unavailable", `${failure}${markingError}`);
   }

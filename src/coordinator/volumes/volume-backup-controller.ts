@@ -190,7 +190,8 @@ export class VolumeBackupController extends Controller {
       const reason = reasonOf(error);
       log.warn("a backup of a volume failed", { volume: id, work: run.kind, reason });
       const isPermanent = error instanceof DavitError && PERMANENT_ERRORS.has(error.code);
-      await queue.commit(recordRunFailure({ id, runId: run.id, nowMs: clock.nowMs() }, reason, isPermanent));
+      const isRefusal = error instanceof DavitError && error.kind === "backup_refused";
+      await queue.commit(recordRunFailure({ id, runId: run.id, nowMs: clock.nowMs() }, reason, isPermanent, isRefusal));
       return queue.state.volumeBackup.get(id)?.run?.id === run.id ? { reason } : undefined;
     }
   }
@@ -259,7 +260,7 @@ export class VolumeBackupController extends Controller {
     if (before.usedSettings?.repository === repository && ownsRepository(before, repository)) return undefined;
     const complete = (await this.#input.restic.snapshots(target)).filter(({ isIncomplete }) => isIncomplete !== true);
     const refusal = foreignBackupsRefusal(before, { volume: name, repository }, complete);
-    if (refusal !== undefined) throw new DavitError("conflict", refusal);
+    if (refusal !== undefined) throw new DavitError("conflict", refusal, { kind: "backup_refused" });
     const newest = complete.at(-1);
     await queue.commit(claimRepository(id, repository, newest?.id));
     return newest === undefined ? 0 : (newest.bytes ?? Infinity);

@@ -47,8 +47,12 @@ function mergeConditions(stored: NodeConditions, reported: Facts, nowMs: number)
   const unchecked = Object.entries(stored).filter(
     ([name]) => name === "mesh" || reported.uncheckedConditions?.some((uncheckedName) => uncheckedName === name),
   );
-  return mapConditions({ ...Object.fromEntries(unchecked), ...reported.conditions }, ({ reason }, name) => ({
-    reason,
-    sinceMs: stored[name]?.sinceMs ?? nowMs,
-  }));
+  return mapConditions(
+    { ...Object.fromEntries(unchecked), ...reported.conditions },
+    ({ reason, isReadOnly }, name) => ({
+      reason,
+      ...(isReadOnly === undefined ? {} : { isReadOnly }),
+      sinceMs: stored[name]?.sinceMs ?? nowMs,
+    }),
+  );
 }

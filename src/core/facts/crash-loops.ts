@@ -1,9 +1,10 @@
 // Records the recent failures of a task, and detects crash loops from them. An agent reports only the current attempt,
 // so without this history a task that keeps crashing would look healthy each time that it runs. Pure.
 
+import type { TaskFailureCause } from "../../contract/constants.ts";
 import type { Service, Task, TaskStatus } from "../model/records.ts";
 import type { State } from "../model/world.ts";
-import { failedAttempts, hasExhaustedRetries } from "./tasks.ts";
+import { failedAttempts, failureCauseOf, hasExhaustedRetries } from "./tasks.ts";
 
 /** The number of failures that counts as a crash loop. A few failures are normal while a task's dependencies start. */
 const CRASH_LOOP_FAILURES = 3;
@@ -21,10 +22,11 @@ export function withFailureHistory(stored: TaskStatus | undefined, reported: Tas
   // Reports are batched, so the next attempt may be running already. Its status no longer has the failure's reason.
   const failed = [status, stored].find((candidate) => candidate?.state !== "running" && candidate?.reason);
   const { reason = "", lastOutput } = failed ?? history ?? {};
+  const cause = (failed === undefined ? history?.cause : failureCauseOf(failed)) ?? "exit";
   // A rejected attempt had no container, so it is not a crash.
   const crashes = status.state === "rejected" ? 0 : Math.min(newFailures, CRASH_LOOP_FAILURES);
   const atMs = [...(history?.atMs ?? []), ...Array.from({ length: crashes }, () => nowMs)].slice(-CRASH_LOOP_FAILURES);
-  return { ...status, failureHistory: { atMs, reason, ...(lastOutput === undefined ? {} : { lastOutput }) } };
+  return { ...status, failureHistory: { atMs, cause, reason, ...(lastOutput === undefined ? {} : { lastOutput }) } };
 }
 
 export type CrashLoop = {
@@ -32,6 +34,7 @@ export type CrashLoop = {
   readonly task: Task;
   /** The reason of the last failure. Empty if it is unknown. */
   readonly reason: string;
+  readonly cause: TaskFailureCause;
 };
 
 /**
@@ -52,7 +55,8 @@ export function findCrashLoop(
     if (task.desired !== "running" && !(hasEmptySlot && awaitsReplacement(state, service, task))) continue;
     const statuses = sortedTasks.flatMap(({ id }) => state.taskStatus.get(id) ?? []);
     if (!isLooping(statuses.flatMap(failureTimesOf), nowMs)) continue;
-    return { task, reason: statuses.findLast((status) => status.failureHistory)?.failureHistory?.reason ?? "" };
+    const { reason = "", cause = "exit" } = statuses.findLast((status) => status.failureHistory)?.failureHistory ?? {};
+    return { task, reason, cause };
   }
   return undefined;
 }

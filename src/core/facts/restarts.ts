@@ -1,6 +1,6 @@
 // Computes the restart backoff. The delay doubles, so that a container that keeps crashing causes little load. It is
 // capped at one minute, so that the task recovers soon after the cause is fixed. Also defines the messages for tasks
-// that exited successfully or were stopped outside davit. Pure.
+// that exited successfully. Pure.
 
 /** The maximum delay between two attempts. */
 export const BACKOFF_MAX_MS = 60_000;
@@ -14,6 +14,3 @@ export function backoffMs(firstMs: number, failures: number): number {
 /** The message for a task that exited successfully. Both the agent and the CLI show it. */
 export const CLEAN_EXIT_MESSAGE = "it ended by itself with exit code 0";
 export const CLEAN_EXIT_RESTART_HINT = `${CLEAN_EXIT_MESSAGE}, and its restart policy starts it again: if it is to run once, write restart: on-failure, or make it a job`;
-
-/** The prefix of the reason that the agent reports for a container that was stopped outside davit. */
-export const EXTERNAL_STOP_MESSAGE = "it was stopped outside davit";

@@ -1,7 +1,7 @@
 // Derives facts about a rollout: its phase, the policy that applies, the rollback target and the outcome of each
 // version. Pure.
 
-import type { Change, ServiceVersion } from "../model/records.ts";
+import type { Change, ServiceVersion, SupersedeCause } from "../model/records.ts";
 import type { Rollout, RolloutState } from "../model/rollout.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import {
@@ -11,6 +11,7 @@ import {
   type UpdateStrategy,
 } from "../model/update-policy.ts";
 import { type State, versionKey } from "../model/world.ts";
+import { legacySupersedeCause } from "./legacy-texts.ts";
 
 /** Whether the rollout waits for a user to resume it. */
 export function isPaused({ state }: Rollout): boolean {
@@ -147,18 +148,21 @@ export function versionOutcomes(rollout: Rollout, atMs: number, state: State): r
   const hasFailed = isSuperseded && isPausedByFailure(previousRollout);
   const reason = isRollingBack
     ? message
-    : `${hasFailed ? `${FAILED_UPDATE}; ` : ""}version ${toVersion} took over from it`;
+    : `${hasFailed ? "its update failed; " : ""}version ${toVersion} took over from it`;
+  const supersededBy = isRollingBack ? "rollback" : hasFailed ? "update_after_failure" : "update";
   const supersededChanges = isSuperseded
-    ? putOutcome(previousRollout.toVersion, { state: "superseded", message: reason, atMs })
+    ? putOutcome(previousRollout.toVersion, { state: "superseded", message: reason, atMs, supersededBy })
     : [];
   return [...supersededChanges, ...putOutcome(toVersion, { state: rollout.state, message, atMs })];
 }
 
-const FAILED_UPDATE = "its update failed";
+export function supersedeCauseOf({ outcome }: ServiceVersion): SupersedeCause | undefined {
+  return outcome?.state === "superseded" ? (outcome.supersededBy ?? legacySupersedeCause(outcome.message)) : undefined;
+}
 
 /** Whether the update to this version had failed when a later deployment replaced it. */
-export function wasReplacedAfterFailure({ stable, outcome }: ServiceVersion): boolean {
-  return !stable && outcome?.message.startsWith(FAILED_UPDATE) === true;
+export function wasReplacedAfterFailure(version: ServiceVersion): boolean {
+  return !version.stable && supersedeCauseOf(version) === "update_after_failure";
 }
 
 function hasFinished(state: RolloutState): boolean {

@@ -4,13 +4,14 @@
 // limit for running without contact with the coordinator. Its replacement is delayed until that lease has expired,
 // allowing for clock drift (Gray and Cheriton, 1989). Pure.
 
+import type { TaskFailureCause } from "../../contract/constants.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DEFAULT_TASK_LEASE_MS } from "../model/lease.ts";
 import type { Service, ServiceVersion, Task, TaskState, TaskStatus } from "../model/records.ts";
 import type { TaskTemplate } from "../model/service-spec.ts";
 import { type State, versionKey, type World } from "../model/world.ts";
+import { legacyTaskFailureCause } from "./legacy-texts.ts";
 import { engineCondition, isLost } from "./nodes.ts";
-import { EXTERNAL_STOP_MESSAGE } from "./restarts.ts";
 
 /** Returns the task template of the task's service version. */
 export function templateOf(state: State, task: Task): TaskTemplate | undefined {
@@ -113,9 +114,24 @@ export function hasFailed(status: TaskStatus | undefined): boolean {
   return (status?.state === "running" && status.healthy === false) || failedAttempts(status) > 0;
 }
 
-/** Whether a task's failure reason says that its node cannot get the image. Agents report this only as text. */
-export function isImageFailure(reason: string): boolean {
-  return reason.startsWith("image ");
+/**
+ * Returns why the task's last attempt ended, until the next attempt runs. For a running task, the only possible cause is
+ * a failing health check.
+ */
+export function failureCauseOf(status: TaskStatus | undefined): TaskFailureCause | undefined {
+  if (status?.state === "running") return status.healthy === false ? "health_check" : undefined;
+  if (status === undefined || status.reason === "") return undefined;
+  const hasEndedAttempt = status.attempt > 1 || status.state === "complete" || failedAttempts(status) > 0;
+  if (status.failureCause !== undefined || !hasEndedAttempt) return status.failureCause;
+  return legacyTaskFailureCause(status.reason, status.state === "rejected");
+}
+
+export function isImageFailure(cause: TaskFailureCause | undefined): boolean {
+  return cause === "image_unknown" || cause === "image_pull";
+}
+
+export function isStartFailure(cause: TaskFailureCause | undefined): boolean {
+  return cause === "volume" || cause === "container_runtime" || cause === "container_start";
 }
 
 /**
@@ -131,13 +147,13 @@ export function isCompleted(state: State, task: Task): boolean {
 
 /**
  * Whether a completed task was not meant to end: it has a published port or an ingress route, or it was stopped outside
- * davit. Agents report such a stop only as text.
+ * davit.
  */
 export function hasEndedEarly(state: State, task: Task): boolean {
   if (!isCompleted(state, task)) return false;
   const spec = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec;
   const isServer = spec !== undefined && spec.template.ports.length + (spec.ingress ?? []).length > 0;
-  return isServer || state.taskStatus.get(task.id)?.reason.startsWith(EXTERNAL_STOP_MESSAGE) === true;
+  return isServer || failureCauseOf(state.taskStatus.get(task.id)) === "external_stop";
 }
 
 /** Whether the task has not completed and has used up the attempts that its restart policy allows on this node. */

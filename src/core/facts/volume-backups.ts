@@ -1,7 +1,14 @@
 // Derives facts from the failures of a volume's backups: which snapshots are incomplete, whether the repository is
 // damaged, and which failures still need attention. Pure.
 
-import type { FailedBackups, SnapshotSize, TimeSpan, VolumeBackup } from "../model/volume-backup.ts";
+import type {
+  BackupFailureCause,
+  FailedBackups,
+  SnapshotSize,
+  TimeSpan,
+  VolumeBackup,
+} from "../model/volume-backup.ts";
+import { legacyBackupFailureCause } from "./legacy-texts.ts";
 
 /** Tolerance for comparing timestamps: snapshots use their node's clock, while failures use the coordinator's clock. */
 const CLOCK_TOLERANCE_MS = 60_000;
@@ -25,6 +32,11 @@ export const PREVIOUS_DATA_DELETED = "The previous data was deleted to make spac
  * have deleted the old data.
  */
 export const PREVIOUS_DATA_WARNING = "If --delete-previous has already deleted the previous data, the volume is empty";
+
+/** Whether restic's error says that there is no repository at the given place. */
+export function isRepositoryMissing(resticError: string): boolean {
+  return resticError.includes("unable to open config file");
+}
 
 export function isRepositoryDamage(message: string): boolean {
   return DAMAGE_PATTERN.test(message);
@@ -109,7 +121,9 @@ export function shrinkingWarning(volume: string, { snapshot }: SnapshotSize): st
   return `old backups are not removed, because the volume lost more than half of its data after backup ${snapshot}. If data is missing, look for a newer copy in davit volume ls, or run davit volume restore ${volume} --snapshot ${snapshot}. If the data is right, run davit volume backup ${volume} --force`;
 }
 
-/** True for the error of a backup that was refused because the volume is new or empty. */
-export function isBackupRefusal(message: string): boolean {
-  return /davit volume backup \S+ --force/.test(message);
+export function backupFailureCauseOf(failure: {
+  readonly message: string;
+  readonly cause?: BackupFailureCause;
+}): BackupFailureCause | undefined {
+  return failure.cause ?? legacyBackupFailureCause(failure.message);
 }

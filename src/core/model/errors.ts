@@ -3,6 +3,7 @@
 // never rename one.
 
 import type { ErrorCode, ErrorKind } from "../../contract/constants.ts";
+import type { NodeView } from "../../contract/nodes.ts";
 
 export type { ErrorCode, ErrorKind } from "../../contract/constants.ts";
 
@@ -46,6 +47,18 @@ export class DavitError extends Error {
     this.kind = options.kind;
     this.hint = options.hint;
     this.details = options.details ?? [];
+  }
+}
+
+export type ConnectionFailure = NonNullable<NodeView["connectionFailure"]>;
+
+/** Thrown when a node cannot be reached, and the cause has a remedy of its own. It rewords the error `cause`. */
+export class NodeConnectionError extends DavitError {
+  readonly failure: ConnectionFailure;
+
+  constructor(message: string, failure: ConnectionFailure, cause: DavitError, hint?: string) {
+    super(cause.code, message, { kind: cause.kind, hint, cause });
+    this.failure = failure;
   }
 }
 

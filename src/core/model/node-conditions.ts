@@ -51,6 +51,8 @@ export const CONDITION_NAMES: readonly ConditionName[] = NODE_CONDITIONS;
 export type NodeCondition = {
   /** For example "Docker does not answer". */
   readonly reason: string;
+  /** Set for the condition `disk` if the disk is read-only rather than full. */
+  readonly isReadOnly?: true;
   /** When the condition was first reported. The coordinator sets this field, and agents omit it. */
   readonly sinceMs?: WallMs;
 };
@@ -58,30 +60,23 @@ export type NodeCondition = {
 /** A node's active conditions, by name. */
 export type NodeConditions = { readonly [Name in ConditionName]?: NodeCondition };
 
-/** The reason of the `disk` condition ends with this text if the disk is read-only rather than full. */
-export const READ_ONLY_SUFFIX = "is read-only";
-
 const READ_ONLY_DISK = {
   ...CONDITIONS.disk,
   label: "disk read-only",
   remedy: "look for disk errors with 'dmesg' on its host, repair the file system, and mount it for writing",
 } as const;
 
-export function isReadOnlyDisk(name: ConditionName, reason: string): boolean {
-  return name === "disk" && reason.endsWith(READ_ONLY_SUFFIX);
-}
-
 export function conditionTexts(
   name: ConditionName,
-  reason: string,
+  { isReadOnly }: NodeCondition,
 ): Readonly<Record<"label" | "effect" | "remedy", string>> {
-  return isReadOnlyDisk(name, reason) ? READ_ONLY_DISK : CONDITIONS[name];
+  return isReadOnly === true ? READ_ONLY_DISK : CONDITIONS[name];
 }
 
 /** Formats a condition's reason, effect and remedy as one message for users. */
-export function describeCondition(name: ConditionName, { reason }: NodeCondition): string {
-  const { effect, remedy } = conditionTexts(name, reason);
-  return `${reason}, so ${effect}; ${remedy}`;
+export function describeCondition(name: ConditionName, condition: NodeCondition): string {
+  const { effect, remedy } = conditionTexts(name, condition);
+  return `${condition.reason}, so ${effect}; ${remedy}`;
 }
 
 /** Applies `transform` to each condition and returns the results. */
@@ -98,11 +93,9 @@ export function mapConditions(
 }
 
 /** Formats active conditions as a node's state, such as "disk full, mesh down". */
-export function conditionLabels(
-  conditions: readonly { readonly name: ConditionName; readonly reason: string }[],
-): string {
+export function conditionLabels(conditions: readonly (NodeCondition & { readonly name: ConditionName })[]): string {
   // A newer coordinator may report conditions that this version does not know.
   return conditions
-    .map(({ name, reason }) => (name in CONDITIONS ? conditionTexts(name, reason).label : name))
+    .map(({ name, ...condition }) => (name in CONDITIONS ? conditionTexts(name, condition).label : name))
     .join(", ");
 }

@@ -3,7 +3,7 @@
 // assigned state (Rollout, Task). Sessions with agents write the observed state (TaskStatus, NodeStatus). Only desired
 // records have an `index`. It increases with each change of the record and serves as the ETag. Pure.
 
-import type { TaskState } from "../../contract/constants.ts";
+import type { TaskFailureCause, TaskState } from "../../contract/constants.ts";
 import type { VersionSource } from "../../contract/service-spec.ts";
 import type { AcmeAccount, Authority, Certificate } from "./certificate.ts";
 import type { QuarantinedAddress } from "./quarantined-address.ts";
@@ -167,8 +167,19 @@ export type ServiceVersion = {
   /** The Git commit that the version was deployed from. */
   readonly source?: VersionSource;
   /** The state or result of the last rollout to this version. Written by the control loop. */
-  readonly outcome?: { readonly state: RolloutState; readonly message: string; readonly atMs: WallMs };
+  readonly outcome?: {
+    readonly state: RolloutState;
+    readonly message: string;
+    readonly atMs: WallMs;
+    /** For the state `superseded`. Earlier releases omit it, so read it with `supersedeCauseOf`. */
+    readonly supersededBy?: SupersedeCause;
+  };
+  /** Set if the version was rebuilt from the tasks on the nodes when the coordinator was restored. */
+  readonly isAdopted?: true;
 };
+
+/** What replaced a version before its rollout had ended. */
+export type SupersedeCause = "rollback" | "update" | "update_after_failure";
 
 export const VERSION_HISTORY_LIMIT = 10;
 
@@ -283,6 +294,8 @@ export type TaskStatus = {
   readonly interrupted?: number;
   /** A message that a user can act on. Empty if there is no problem. */
   readonly reason: string;
+  /** Why the last attempt ended. Older agents omit it, so read it with `failureCauseOf`. */
+  readonly failureCause?: TaskFailureCause;
   readonly exitCode?: number;
   /** Absent if there is no health check, or before its first result. */
   readonly healthy?: boolean;
@@ -311,7 +324,12 @@ export type TaskStatus = {
    * The times of the last few crashes by the coordinator's clock, with the reason and output of the last failure. The
    * coordinator sets this field, and agents omit it.
    */
-  readonly failureHistory?: { readonly atMs: readonly WallMs[]; readonly reason: string; readonly lastOutput?: string };
+  readonly failureHistory?: {
+    readonly atMs: readonly WallMs[];
+    readonly cause?: TaskFailureCause;
+    readonly reason: string;
+    readonly lastOutput?: string;
+  };
 };
 
 // --- nodes

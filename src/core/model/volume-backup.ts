@@ -64,7 +64,19 @@ export type NextScheduledRun = { readonly schedule: string; readonly atMs?: numb
 /**
  * The error of a failed operation. `madeNoSnapshot` is set for a backup that failed before it wrote to the repository.
  */
-type RunFailure = { readonly atMs: number; readonly message: string; readonly madeNoSnapshot?: true };
+type RunFailure = {
+  readonly atMs: number;
+  readonly message: string;
+  /** Earlier releases omit it, so read it with `backupFailureCauseOf`. */
+  readonly cause?: BackupFailureCause;
+  readonly madeNoSnapshot?: true;
+};
+
+/**
+ * `refused`: a backup of a new or empty volume could have displaced earlier backups. `data_deleted`: a failed restore
+ * may have deleted the volume's data.
+ */
+export type BackupFailureCause = "refused" | "data_deleted";
 
 export type TimeSpan = { readonly fromMs: number; readonly untilMs: number };
 

@@ -1,7 +1,7 @@
 // Decides when a task leaves a node that cannot create its container, for example because the disk is full. Pure.
 
 import { isPausedByFailure } from "../facts/rollouts.ts";
-import { failedAttempts } from "../facts/tasks.ts";
+import { failedAttempts, failureCauseOf } from "../facts/tasks.ts";
 import type { ClusterView } from "./cluster-view.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "./service-snapshot.ts";
 
@@ -10,8 +10,6 @@ const MAX_ATTEMPTS_ON_NODE = 3;
  * The number of times that a failing task moves to another node. After that, the cause is probably the service itself.
  */
 const MAX_MOVES = 2;
-/** Matches registry errors, which would be the same on every node. Agents report them only as text. */
-const UNKNOWN_IMAGE_PATTERN = /^image \S+( was not found|: its registry refused)/;
 
 /**
  * Returns the reason for stopping the task and replacing it on another node. Returns undefined if the task stays.
@@ -26,7 +24,7 @@ export function reasonToRetryElsewhere(
   const { record, status } = task;
   if (status?.state !== "rejected" || status.exhausted || failedAttempts(status) < MAX_ATTEMPTS_ON_NODE)
     return undefined;
-  if (failedPredecessors >= MAX_MOVES || UNKNOWN_IMAGE_PATTERN.test(status.reason)) return undefined;
+  if (failedPredecessors >= MAX_MOVES || failureCauseOf(status) === "image_unknown") return undefined;
   // A rollout that failed keeps its failed task for inspection.
   if (rollout?.toVersion === record.specVersion && isPausedByFailure(rollout)) return undefined;
   if (record.onlyNode !== undefined || record.onlyPrepare === true || hasLocalData(view, task)) return undefined;

@@ -4,7 +4,7 @@ import type { NodeView } from "../../contract/nodes.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import type { CoordinatorPause } from "../lease/acceptance.ts";
-import { conditionTexts, describeCondition, isReadOnlyDisk } from "../model/node-conditions.ts";
+import { conditionTexts, describeCondition } from "../model/node-conditions.ts";
 import { lowDiskReason } from "./disks.ts";
 import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
@@ -90,7 +90,7 @@ function pausedProblem({ presence }: NodeView, pause: CoordinatorPause | undefin
  * yet.
  */
 function downProblem(
-  { name, presence, message, needsUpgrade }: NodeView,
+  { name, presence, message, needsUpgrade, connectionFailure }: NodeView,
   isFailoverSuspended: boolean,
 ): ProblemDetails | undefined {
   if (presence === "ready" || presence === "joining") return undefined;
@@ -103,7 +103,7 @@ function downProblem(
   const remedy =
     presence === "confirmed dead"
       ? `If it works again, run davit node activate ${name}. Otherwise run davit node rm --force ${name}.`
-      : (remedyFromMessage(message) ??
+      : (connectionRemedy(name, connectionFailure) ??
         `Check that the host runs and answers SSH. If it does, run systemctl start davit-agent on it. If it has a new address, run davit node update ${name} --address ADDRESS. If it is gone for good, run davit node confirm-dead ${name}.`);
   if (presence !== "silent" || !isFailoverSuspended) return { kind: "node_down", ...commonFields, remedy, presence };
   const effect =
@@ -118,17 +118,17 @@ function downProblem(
   };
 }
 
-/**
- * Derives a remedy from the node's message. If the node has a new host key or a new address, the message contains the
- * command that reconnects it. The message may also say that a jump host cannot be reached.
- */
-function remedyFromMessage(message: string): string | undefined {
-  const [command, option] = /davit node update \S+ (--host-key|--address) [^\s;]+/.exec(message) ?? [];
-  if (command === undefined)
-    return message.includes("cannot connect to the jump host")
-      ? "Check that the jump host runs and accepts the cluster's key. The node itself may still be working."
-      : undefined;
-  return option === "--address" ? `Run ${command}` : `If you know why the host has a new key, run ${command}`;
+function connectionRemedy(name: string, failure: NodeView["connectionFailure"]): string | undefined {
+  switch (failure?.kind) {
+    case "host_key_changed":
+      return `If you know why the host has a new key, run davit node update ${name} --host-key ${failure.fingerprint}`;
+    case "address_changed":
+      return `Run davit node update ${name} --address ${failure.address}`;
+    case "jump_host_unreachable":
+      return "Check that the jump host runs and accepts the cluster's key. The node itself may still be working.";
+    case undefined:
+      return undefined;
+  }
 }
 
 /** `engineTrouble` is the error message while the node's container engine is not responding. */
@@ -140,22 +140,23 @@ function engineProblem(node: NodeView): ProblemDetails | undefined {
     severity: "error",
     summary: "cannot start or stop containers",
     reason: [engineError, messageWithoutConditions(node)].filter((text) => text !== "").join("; "),
-    remedy: conditions.some(({ name, reason }) => name === "disk" && !isReadOnlyDisk(name, reason))
+    remedy: conditions.some(({ name, isReadOnly }) => name === "disk" && isReadOnly !== true)
       ? "Free disk space on the host. davit then starts Docker again."
       : "Start or restart Docker on the host.",
   };
 }
 
 function conditionProblems({ conditions = [] }: NodeView): readonly ProblemDetails[] {
-  return conditions.flatMap(({ name, reason }) => {
+  return conditions.flatMap((condition) => {
+    const { name, reason, isReadOnly } = condition;
     if (name === "engine") return [];
-    const { effect, remedy } = conditionTexts(name, reason);
+    const { effect, remedy } = conditionTexts(name, condition);
     const remedySentence = `${remedy.charAt(0).toUpperCase()}${remedy.slice(1)}.`;
     const { summary, ...problem } = PROBLEM_BY_CONDITION[name];
     return [
       {
         ...problem,
-        summary: isReadOnlyDisk(name, reason) ? "has a read-only disk" : summary,
+        summary: isReadOnly === true ? "has a read-only disk" : summary,
         reason: `${reason}, so ${effect}`,
         remedy: remedySentence,
       },
@@ -185,8 +186,6 @@ function degradedProblem(node: NodeView): ProblemDetails | undefined {
   };
 }
 
-const RUNTIME_ERROR_PATTERN = /\b(runc|OCI runtime|shim)\b/;
-
 /**
  * Finds tasks that a node's container runtime could not start, although the same version runs on another node. Returns
  * one such task per node, keyed by node ID. A node is left out once a later task runs there.
@@ -200,10 +199,10 @@ export function findRuntimeFailures(
     runningTasks.some(
       (other) => other.serviceId === serviceId && other.specVersion === specVersion && other.nodeId !== nodeId,
     ) && !runningTasks.some((other) => other.nodeId === nodeId && other.stateAt > stateAt);
-  const isRuntimeError = ({ reason }: TaskView): boolean =>
-    RUNTIME_ERROR_PATTERN.test(reason) && !reason.includes("no space left");
   return new Map(
-    rejectedTasks.filter((task) => isRuntimeError(task) && isCausedByNode(task)).map((task) => [task.nodeId, task]),
+    rejectedTasks
+      .filter((task) => task.failureCause === "container_runtime" && isCausedByNode(task))
+      .map((task) => [task.nodeId, task]),
   );
 }
 

@@ -4,10 +4,10 @@ import type { JobView } from "../../contract/jobs.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
+import { isLegacyAdoption } from "../facts/legacy-texts.ts";
 import { isImageFailure } from "../facts/tasks.ts";
 import type { JobRun } from "../model/job.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
-import { ADOPTION_REASON } from "../restore/adopt-service.ts";
 import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
 /**
@@ -43,12 +43,12 @@ export function serviceWarnings({ service, version }: ServiceRecords, nowMs: num
       reason: changeReason,
       remedy: `Find the cause with davit service ps --all ${name}, then deploy a corrected version.`,
     });
-  if (version.reason === ADOPTION_REASON)
+  if (version.isAdopted === true || isLegacyAdoption(version))
     warnings.push({
       kind: "service_adopted",
       severity: "warning",
       summary: "cannot move to other nodes",
-      reason: `its version was ${ADOPTION_REASON}, and is bound to those nodes`,
+      reason: "its version was found on the nodes when the coordinator was restored, and is bound to those nodes",
       remedy: "Deploy its Compose file again.",
     });
   if (maintenance === true)
@@ -128,14 +128,15 @@ export function jobProblems(
 }
 
 /** Reports a task that cannot start. Its run may wait forever without failing. */
-function blockedTaskProblem({ id: taskId, state, reason }: TaskView, dataHint: string | undefined): ProblemDetails {
+function blockedTaskProblem(task: TaskView, dataHint: string | undefined): ProblemDetails {
+  const { id: taskId, state, reason, failureCause } = task;
   return {
     kind: "job_blocked",
     severity: "warning",
     summary: "cannot start a task",
     reason,
     remedy: asSentence(dataHint ?? "correct the job, or give a node what the job needs"),
-    cause: state === "pending" ? "placement" : isImageFailure(reason) ? "image" : "container_start",
+    cause: state === "pending" ? "placement" : isImageFailure(failureCause) ? "image" : "container_start",
     taskId,
   };
 }

@@ -2,15 +2,10 @@
 // A replica is the volume's standby copy on a second node. In a `VolumeView`, `copy` is that replica, and `oldOn` lists
 // the nodes that have outdated copies. Pure.
 
+import type { VolumeBackupView } from "../../contract/backups.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
-import {
-  DAMAGE_ADVICE,
-  isBackupRefusal,
-  isCurrentFailure,
-  isRepositoryDamage,
-  PREVIOUS_DATA_WARNING,
-} from "../facts/volume-backups.ts";
+import { DAMAGE_ADVICE, isCurrentFailure, isRepositoryDamage, isRepositoryMissing } from "../facts/volume-backups.ts";
 import { type AgeOf, recoveryAdvice } from "./data-advice.ts";
 import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
@@ -148,12 +143,14 @@ function replicaProblem({ copy: replica }: VolumeView): ProblemDetails | undefin
   };
 }
 
-function backupRemedy(name: string, operation: keyof typeof OPERATION_NOUNS, message: string): string {
+type BackupFailure = NonNullable<VolumeBackupView["failures"]>[number];
+
+function backupRemedy(name: string, { kind: operation, message, cause }: BackupFailure): string {
   if (isRepositoryDamage(message)) return `The repository is damaged, and ${DAMAGE_ADVICE}.`;
-  if (isBackupRefusal(message)) return "The existing backups are unchanged. Run one of these commands.";
-  if (operation === "backup" && message.includes("unable to open config file"))
+  if (cause === "refused") return "The existing backups are unchanged. Run one of these commands.";
+  if (operation === "backup" && isRepositoryMissing(message))
     return `The repository cannot be opened, and davit does not create it again. Make it reachable, then run davit volume backup ${name}. To start a new one, name another path in x-davit.backup.repository or with --to.`;
-  if (message.includes(PREVIOUS_DATA_WARNING))
+  if (cause === "data_deleted")
     return "Remove the cause and repeat davit volume restore, before you start the volume's services.";
   if (operation === "restore")
     return "The data of the volume is unchanged. To keep it, do nothing: this warning ends with the next backup, or after a day. To replace it, remove the cause and repeat davit volume restore.";
@@ -161,25 +158,25 @@ function backupRemedy(name: string, operation: keyof typeof OPERATION_NOUNS, mes
 }
 
 function backupSettingsProblems({ name, backup }: VolumeView): readonly ProblemDetails[] {
-  const { obstacles, warnings } = backup ?? {};
+  const { obstacles, warnings, hasShrunk } = backup ?? {};
   const common = { severity: "warning", remedy: `Remove the cause, then run davit volume backup ${name}.` } as const;
   if (obstacles !== undefined)
     return [{ ...common, kind: "volume_backup_blocked", summary: "cannot be backed up", reason: obstacles.join("; ") }];
   if (warnings === undefined) return [];
   const reason = warnings.join("; ");
-  const remedy = isBackupRefusal(reason) ? "Run one of these commands." : common.remedy;
+  const remedy = hasShrunk === true ? "Run one of these commands." : common.remedy;
   return [{ ...common, kind: "volume_backup_degraded", summary: "was backed up with a warning", reason, remedy }];
 }
 
 function backupProblems({ name, backup }: VolumeView): readonly ProblemDetails[] {
   const failures = backup?.failures?.filter((failure) => isCurrentFailure(failure, backup)) ?? [];
-  const failureProblems = failures.map(({ kind: operation, message }): ProblemDetails => ({
+  const failureProblems = failures.map((failure): ProblemDetails => ({
     kind: "volume_backup_failed",
     severity: "warning",
-    summary: `has a failed ${OPERATION_NOUNS[operation]}`,
-    reason: message,
-    remedy: backupRemedy(name, operation, message),
-    operation,
+    summary: `has a failed ${OPERATION_NOUNS[failure.kind]}`,
+    reason: failure.message,
+    remedy: backupRemedy(name, failure),
+    operation: failure.kind,
   }));
   if (backup?.run?.isOverdue !== true) return failureProblems;
   const { kind: operation, message = "it has not ended" } = backup.run;

@@ -21,7 +21,7 @@ import type { AssignedTask } from "./reconstruct-container.ts";
 import { reconstructSpec, genericIdsOf } from "./reconstruct-spec.ts";
 import type { FoundTask } from "./reports.ts";
 
-export const ADOPTION_REASON = "found on the nodes when the coordinator was restored";
+const ADOPTION_REASON = "found on the nodes when the coordinator was restored";
 
 export type ServiceTasks = {
   /** The tasks that are missing from the backup, or whose template differs from the one in the backup. */
@@ -145,6 +145,7 @@ function adoptVersion(
     createdAtMs: draft.context.nowMs,
     stable: true,
     reason: ADOPTION_REASON,
+    isAdopted: true,
   };
   draft.apply({ op: "put", kind: "serviceVersion", record });
   untagOlderImages(draft, spec);

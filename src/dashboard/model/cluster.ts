@@ -27,7 +27,7 @@ export type Cluster = {
 
 /** Returns the model after a `state` event. `previousCluster` is undefined for the first event of a stream. */
 export function applyWatchState(previousCluster: Cluster | undefined, state: WatchState): Cluster {
-  const changedTasks = state.tasks?.set.map((task) => withLastFailure(task, previousCluster?.tasks.get(task.id))) ?? [];
+  const changedTasks = state.tasks?.set.map(withLastFailure) ?? [];
   const tasks = mergeChanges(previousCluster?.tasks, state.tasks && { ...state.tasks, set: changedTasks }, "id");
   return {
     nodes: mergeChanges(previousCluster?.nodes, state.nodes, "id"),
@@ -61,17 +61,11 @@ function mergeChanges<Key extends string, View extends Readonly<Record<Key, stri
   return updatedViews;
 }
 
-/**
- * Keeps a task's last failure reason until the task is healthy, so that users can read it. Each new attempt would
- * otherwise clear it.
- */
-function withLastFailure(task: TaskView, previousTask: TaskView | undefined): TaskView {
-  const isRetrying =
-    task.desired === "running" && task.attempt > 1 && task.healthy !== true && task.state !== "complete";
-  const hasNewFailure = task.reason !== "" && !task.reason.startsWith("waits until it listens");
-  if (previousTask === undefined || previousTask.reason === "" || !isRetrying || hasNewFailure) return task;
-  const { reason, lastOutput } = previousTask;
-  return { ...task, reason, ...(lastOutput === undefined ? {} : { lastOutput }) };
+/** Shows a restarted task's last failure until the task is healthy, so that users have time to read it. */
+function withLastFailure(task: TaskView): TaskView {
+  const isRetrying = task.desired === "running" && task.state === "running" && task.healthy === undefined;
+  const isReachable = task.unseenSince === undefined && task.nodeSilent === undefined;
+  return isRetrying && isReachable ? { ...task, ...task.lastFailure } : task;
 }
 
 const NAME_COLLATOR = new Intl.Collator("en", { numeric: true });

@@ -21,7 +21,7 @@ export function taskStatus(task: TaskView): Status {
   if (state === "failed" || state === "rejected") return ["bad", state];
   if (state === "complete" || state === "shutdown") return ["quiet", state];
   if (task.unseenSince !== undefined || task.nodeSilent === true) return ["warn", "unreachable"];
-  if (task.desired !== "running" || task.reason.startsWith("stops once")) return ["quiet", "stopping"];
+  if (task.desired !== "running" || task.isDeregistering === true) return ["quiet", "stopping"];
   if (state === "ready") return ["busy", "prepared"];
   if (state !== "running") return [state === "pending" ? "warn" : "busy", state];
   if (healthy === undefined) return ["busy", "starting"];

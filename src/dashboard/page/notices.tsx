@@ -74,7 +74,9 @@ function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readon
   const remedies = hasCause ? REMEDIES[problem.cause] : [];
   // Prefer the task's `reason` to the problem's. The task's text still describes the last failure while the next
   // attempt is starting.
-  const reason = task?.reason || problem.reason;
+  const isCrashLoop = kind === "service_degraded" && problem.isCrashLoop === true;
+  const reason = (!isCrashLoop && task?.reason) || problem.reason;
+  const output = task?.lastOutput ?? (isCrashLoop ? task?.lastFailure?.lastOutput : undefined);
   const service = task && cluster.services.get(task.serviceId);
   return (
     <article class={`notice ${problemTone(problem)}`} aria-label={`Problem of ${name}`}>
@@ -91,7 +93,7 @@ function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readon
           <b>Caused by:</b> node <Link page="nodes" name={causedByNode.name} />
         </p>
       )}
-      {task?.lastOutput && <pre>{task.lastOutput.trimEnd().split("\n").slice(-OUTPUT_LINES).join("\n")}</pre>}
+      {output && <pre>{output.trimEnd().split("\n").slice(-OUTPUT_LINES).join("\n")}</pre>}
       <p>
         <b>What to do:</b> {problem.remedy}
       </p>

@@ -8,7 +8,7 @@ import { afterEach, expect, test } from "vitest";
 import { AddressChangeController } from "../../../src/coordinator/nodes/address-change-controller.ts";
 import { describeReplacedNodes } from "../../../src/coordinator/nodes/join.ts";
 import { releaseJumpHosts, verifyHostKey } from "../../../src/coordinator/nodes/node-access.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
+import { DavitError, type NodeConnectionError } from "../../../src/core/model/errors.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Node, NodeStatus } from "../../../src/core/model/records.ts";
 import { emptyState, type World } from "../../../src/core/model/world.ts";
@@ -40,6 +40,7 @@ test("when a host key changes, the error shows the command to accept the new key
   const node = nodeAt("n2", host.target.host, host.target.port);
   const fingerprint = fingerprintOf(host.hostKey);
   await expect(links.control(node)).rejects.toThrow(`davit node update n2 --host-key ${fingerprint}`);
+  await expect(links.control(node)).rejects.toMatchObject({ failure: { kind: "host_key_changed", fingerprint } });
   await expect(verifyHostKey(links, node, fingerprintOf(makeKey().publicKey))).rejects.toThrow("host key changed");
   expect(fingerprintOf((await verifyHostKey(links, node, fingerprint)).hostKey)).toBe(fingerprint);
 });
@@ -48,10 +49,12 @@ test("when a jump host is down, the error identifies it as a jump host and sugge
   const [host, bastion] = [await startHost(), await startHost()];
   const node = nodeAt("n3", host.target.host, host.target.port, { jump: [hopOf(bastion)] });
   closeFakeHosts();
-  const message = await links.control(node).then(() => "", String);
+  const { message, failure } = (await links.control(node).catch((error: unknown) => error)) as NodeConnectionError;
   expect(message).toContain("cannot connect to the jump host ");
   const facts = { coordinatorVersion: "", isFailoverSuspended: false, coordinatorPauseOf: () => undefined };
-  expect(nodeProblems(nodeView("n3", { presence: "lost", message }), facts)[0]?.remedy).toContain("jump host");
+  expect(nodeProblems(nodeView("n3", { presence: "lost", connectionFailure: failure }), facts)[0]?.remedy).toContain(
+    "jump host",
+  );
 });
 
 test("the error for a jump host's new key does not advise removing the node", async () => {
@@ -135,7 +138,7 @@ test.each([
   });
   controller.start();
   await clock.advance(6_000);
-  expect(controller.adviceFor(lost)).toBe(expected);
+  expect(controller.adviceFor(lost)?.message).toBe(expected);
 });
 
 test("when a reinstalled host joins, davit mentions the node that previously had the host's address", () => {

@@ -49,7 +49,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "backups of a new volume push out those of the earlier volume",
     in: "VolumeBackupController.#claimRepository",
-    find: 'if (refusal !== undefined) throw new DavitError("conflict", refusal);',
+    find: 'if (refusal !== undefined) throw new DavitError("conflict", refusal, { kind: "backup_refused" });',
     replace: "",
     actions: ["backup", "remove stack"],
   },

@@ -69,9 +69,12 @@ export class ConditionMonitor {
     this.#observe("memory", memoryPressure(resources, isActive("memory")));
     this.#observe("ingress", network.ingressFailure);
     const states = [...this.#states];
+    const diskFields = resources.fileSystems.some(({ isReadOnly }) => isReadOnly === true) ? { isReadOnly: true } : {};
     return {
       conditions: Object.fromEntries(
-        states.flatMap(([name, { result, reason }]) => (result === "bad" ? [[name, { reason }]] : [])),
+        states.flatMap(([name, { result, reason }]) =>
+          result === "bad" ? [[name, { reason, ...(name === "disk" ? diskFields : {}) }]] : [],
+        ),
       ),
       uncheckedConditions: states.flatMap(([name, { result }]) => (result === "unchecked" ? [name] : [])),
       meshCheck: {

@@ -1,8 +1,6 @@
 // Decides whether the host is running out of disk space, inodes or memory. The returned messages contain no measured
 // numbers, because every changed message causes a write in the coordinator's database. Has no side effects.
 
-import { READ_ONLY_SUFFIX } from "../../../src/core/model/node-conditions.ts";
-
 export type Capacity = { readonly free: number; readonly total: number };
 export type FileSystemUsage = {
   readonly path: string;
@@ -33,8 +31,9 @@ function isLow({ free, total }: Capacity, minimum: number, wasLow: boolean): boo
 
 /** Returns the reason for the condition `disk`, if any. `wasLow` says whether the node already has that condition. */
 export function diskPressure({ fileSystems }: HostResources, wasLow: boolean): string | undefined {
-  for (const { path, bytes, inodes, isReadOnly } of fileSystems) {
-    if (isReadOnly === true) return `the disk of ${path} ${READ_ONLY_SUFFIX}`;
+  const readOnly = fileSystems.find(({ isReadOnly }) => isReadOnly === true);
+  if (readOnly !== undefined) return `the disk of ${readOnly.path} is read-only`;
+  for (const { path, bytes, inodes } of fileSystems) {
     if (isLow(bytes, MIN_DISK_BYTES, wasLow)) return `the disk of ${path} has little or no space left`;
     if (isLow(inodes, MIN_INODES, wasLow)) return `the disk of ${path} has few or no inodes left`;
   }

@@ -36,17 +36,21 @@ export function endAttemptOnExit(
     run.failureReason ?? (run.isLeaseExpired === undefined ? undefined : leaseExpiredReason(assignment.leaseMs ?? 0));
   if (stopReason !== undefined) {
     const interrupted = run.failureReason === undefined;
-    return endAttempt(run, assignment, { state: "failed", reason: stopReason, interrupted, changes }, input.nowMs);
+    const cause = run.status.healthy === false ? "health_check" : "exit";
+    const end = { state: "failed", reason: stopReason, cause, interrupted, changes } as const;
+    return endAttempt(run, assignment, end, input.nowMs);
   }
   const rebooted = run.bootId !== input.bootId;
   const isExternalStop = EXTERNAL_STOP_EXIT_CODES.has(exitCode) && container.oomKilled !== true;
   if (exitCode === 0 && (assignment.isJob || !(rebooted || container.isExitUnobserved === true))) {
+    const externalStop = externalStopReason(container, assignment);
     return endAttempt(
       run,
       assignment,
       {
         state: "complete",
-        reason: assignment.isJob ? "" : (externalStopReason(container, assignment) ?? cleanExitReason(assignment)),
+        reason: assignment.isJob ? "" : (externalStop ?? cleanExitReason(assignment)),
+        cause: externalStop === undefined ? "exit" : "external_stop",
         interrupted: false,
         changes: { containerId: container.id, exitCode },
       },

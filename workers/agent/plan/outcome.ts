@@ -1,11 +1,15 @@
 // Applies the outcome of a Docker operation to a task's run record (its stored status). If Docker was unreachable,
 // nothing changes and the operation is planned again. Has no side effects.
 
+import type { TaskFailureCause } from "../../../src/contract/constants.ts";
+import { startFailureCause } from "../../../src/core/facts/docker-errors.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { startFailureReason } from "./reasons.ts";
 import { afterResize } from "./resize.ts";
 import { advance, markStartFailed, endAttempt, isEnded } from "./transitions.ts";
 import type { ImageFact, Operation, Outcome, PortOwner, TaskRun } from "./types.ts";
+
+const NO_SPACE_PATTERN = /no space left on device/i;
 
 export type OutcomeContext = {
   readonly nodeName: string;
@@ -46,7 +50,12 @@ export function applyOutcome(
   return endAttempt(
     run,
     assignment,
-    { state: "rejected", reason: withFullDiskFirst(reason), interrupted: false },
+    {
+      state: "rejected",
+      reason: withFullDiskFirst(reason),
+      cause: startFailureCause(outcome.reason),
+      interrupted: false,
+    },
     context.nowMs,
   );
 }
@@ -68,7 +77,14 @@ export function imageAfterFailure(
     (outcome.errorKind === "registry_unreachable" || outcome.errorKind === "timeout")
   )
     return { ...previousFact, pulledAtMs: nowMs };
-  return { kind: "failed", reason: pullFailureReason(image, outcome, nodeName), atMs: nowMs };
+  const reason = pullFailureReason(image, outcome, nodeName);
+  return { kind: "failed", reason, atMs: nowMs, cause: pullFailureCause(outcome) };
+}
+
+function pullFailureCause({ errorKind, reason }: Extract<Outcome, { ok: false }>): TaskFailureCause {
+  if (errorKind === "image_not_found" || errorKind === "registry_denied") return "image_unknown";
+  // On a full disk, another image would not help.
+  return NO_SPACE_PATTERN.test(reason) ? "container_start" : "image_pull";
 }
 
 function pullFailureReason(image: string, outcome: Extract<Outcome, { ok: false }>, nodeName: string): string {
@@ -91,5 +107,5 @@ function pullFailureReason(image: string, outcome: Extract<Outcome, { ok: false 
  * which the CLI's tables truncate.
  */
 function withFullDiskFirst(reason: string): string {
-  return /no space left on device/i.test(reason) ? `the node's disk is full: ${reason}` : reason;
+  return NO_SPACE_PATTERN.test(reason) ? `the node's disk is full: ${reason}` : reason;
 }

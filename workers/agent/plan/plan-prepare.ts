@@ -2,6 +2,7 @@
 // and host ports. Returns the operations that inspect or provide them, or the reason why the attempt must wait or is
 // rejected. Has no side effects.
 
+import type { TaskFailureCause } from "../../../src/contract/constants.ts";
 import { parsePort, type HostPortBinding, portOwner } from "../../../src/core/facts/ports.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import { isClusterImage } from "../../../src/core/model/image.ts";
@@ -26,7 +27,7 @@ export type Preparation =
   | { readonly kind: "ready" }
   | { readonly kind: "needsOperations"; readonly operations: readonly Operation[] }
   | { readonly kind: "waiting"; readonly reason: string; readonly wakeAtMs: number }
-  | { readonly kind: "rejected"; readonly reason: string };
+  | { readonly kind: "rejected"; readonly reason: string; readonly cause?: TaskFailureCause };
 
 /**
  * Checks all prerequisites. A rejection takes precedence over operations, and operations take precedence over waiting.
@@ -149,11 +150,20 @@ function prepareImage(input: PlanInput, assignment: TaskAssignment, run: TaskRun
   if (fact === undefined) return needsOperation({ kind: "inspectImage", pool: "inspect", subject, image });
   switch (fact.kind) {
     case "failed":
-      if (isFromThisAttempt(fact.atMs, run, input.nowMs)) return { kind: "rejected", reason: fact.reason };
+      if (isFromThisAttempt(fact.atMs, run, input.nowMs))
+        return {
+          kind: "rejected",
+          reason: fact.reason,
+          cause: fact.cause ?? "image_pull",
+        };
       return needsOperation({ kind: "inspectImage", pool: "inspect", subject, image });
     case "missing":
       if (pullPolicy === "never" && !isClusterImage(image))
-        return { kind: "rejected", reason: `image ${image} is not on ${nodeName}, and its pull policy is 'never'` };
+        return {
+          kind: "rejected",
+          reason: `image ${image} is not on ${nodeName}, and its pull policy is 'never'`,
+          cause: "image_pull",
+        };
       return needsOperation({ kind: "pull", pool: "pull", subject, image });
     case "present":
       // Only a task's first attempt pulls again, because later attempts must run the same image.
@@ -174,17 +184,19 @@ function prepareVolume(input: PlanInput, volume: VolumeAssignment, run: TaskRun)
     case "present":
       return { kind: "ready" };
     case "failed":
-      return { kind: "rejected", reason: fact.reason };
+      return { kind: "rejected", reason: fact.reason, cause: "volume" };
     case "missing": {
       const nodeName = input.node?.nodeName ?? "this node";
       if (volume.external)
         return {
           kind: "rejected",
+          cause: "volume",
           reason: `external volume ${name} is not on ${nodeName}: create it there with \`docker volume create ${name}\``,
         };
       if (volume.mustExist) {
         return {
           kind: "rejected",
+          cause: "volume",
           reason: `volume ${name} is gone from ${nodeName}, where its data was: use its second copy (davit volume promote ${name}) or a backup (davit volume restore ${name}) if it has one. As a last resort, start with an empty volume: davit volume forget ${name} --node ${nodeName}`,
         };
       }

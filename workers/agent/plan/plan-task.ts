@@ -254,7 +254,12 @@ function planCreate(input: PlanInput, assignment: TaskAssignment, run: TaskRun):
   const preparation = planPrepare(input, assignment, preparing);
   switch (preparation.kind) {
     case "rejected": {
-      const end = { state: "rejected", reason: preparation.reason, interrupted: false } as const;
+      const end = {
+        state: "rejected",
+        reason: preparation.reason,
+        cause: preparation.cause,
+        interrupted: false,
+      } as const;
       return {
         run: endAttempt(preparing, assignment, end, input.nowMs),
         operations: [],

@@ -1,6 +1,5 @@
 // Builds the messages that explain to users why an attempt ended or could not start.
 
-import { EXTERNAL_STOP_MESSAGE } from "../../../src/core/facts/restarts.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { PortOwner, ObservedContainer } from "./types.ts";
 
@@ -30,7 +29,7 @@ export function externalStopReason(
   // A much earlier signal, for example one to reload the configuration, did not cause the exit.
   if (finishedAtMs - signal.atMs > assignment.container.stopGraceMs + KILL_MARGIN_MS) return undefined;
   const name = SIGNALS[signal.number] ?? `signal ${signal.number}`;
-  return `${EXTERNAL_STOP_MESSAGE}, for example with docker stop (${name}, exit code ${exitCode})`;
+  return `it was stopped outside davit, for example with docker stop (${name}, exit code ${exitCode})`;
 }
 
 /** Returns the reason why a container exited. */

@@ -3,6 +3,7 @@
 // record, `failureReason` is the failure for which the container must be stopped, `quickExits` counts consecutive short
 // attempts, and `exhausted` means that no attempt follows. Has no side effects.
 
+import type { TaskFailureCause } from "../../../src/contract/constants.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskState, TaskStatus } from "../../../src/core/model/records.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
@@ -38,6 +39,7 @@ export function nextAttempt(run: TaskRun, bootId: string, nowMs: number): TaskRu
     stateAtMs: nowMs,
     attempt: run.status.attempt + 1,
     reason: run.status.reason,
+    ...(run.status.failureCause === undefined ? {} : { failureCause: run.status.failureCause }),
     exhausted: false,
     ...(run.status.interrupted === undefined ? {} : { interrupted: run.status.interrupted }),
   };
@@ -63,6 +65,8 @@ function isUnchanged(status: TaskStatus, changes: Partial<TaskStatus>): boolean 
 export type AttemptEnd = {
   readonly state: "complete" | "failed" | "rejected";
   readonly reason: string;
+  /** Default: `container_start` for a rejected attempt, otherwise `exit`. */
+  readonly cause?: TaskFailureCause | undefined;
   readonly interrupted: boolean;
   readonly changes?: Partial<TaskStatus>;
 };
@@ -88,6 +92,7 @@ export function endAttempt(run: TaskRun, assignment: TaskAssignment, end: Attemp
   } = advance(run, end.state, nowMs, {
     ...end.changes,
     reason: end.reason,
+    failureCause: end.cause ?? (end.state === "rejected" ? "container_start" : "exit"),
     ...(end.interrupted ? { interrupted: (run.status.interrupted ?? 0) + 1 } : {}),
   });
   const { healthy: _healthy, ...status } = rest.status;

@@ -1,6 +1,7 @@
 // Defines the input and output types of the agent's planner. An attempt is one run of a task's container. A "fact" is a
 // cached inspection result.
 
+import type { TaskFailureCause } from "../../../src/contract/constants.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type { HealthSpec, Hook, ResourceSpec } from "../../../src/core/model/service-spec.ts";
@@ -92,7 +93,7 @@ export type ImageFact =
       readonly hasHealthCheck: boolean;
       readonly pulledAtMs?: number;
     }
-  | { readonly kind: "failed"; readonly reason: string; readonly atMs: number };
+  | { readonly kind: "failed"; readonly reason: string; readonly atMs: number; readonly cause?: TaskFailureCause };
 /**
  * The result of inspecting a volume. Volumes are inspected again for each attempt, because Docker would silently
  * replace a deleted volume with an empty one.

@@ -3,7 +3,7 @@
 // snapshot would become the newest one, and retention would remove the backups that the user may be about to restore.
 // Pure.
 
-import { isBackupRefusal } from "../../facts/volume-backups.ts";
+import { backupFailureCauseOf } from "../../facts/volume-backups.ts";
 import type { VolumeId } from "../../model/ids.ts";
 import type { Change } from "../../model/records.ts";
 import type { Snapshot, VolumeBackup } from "../../model/volume-backup.ts";
@@ -109,7 +109,7 @@ export function clearBackupRefusal(state: State, id: VolumeId): readonly Change[
 
 function withoutRefusal(record: VolumeBackup): VolumeBackup {
   const { lastFailures: { backup, ...others } = {}, ...rest } = record;
-  if (backup === undefined || !isBackupRefusal(backup.message)) return record;
+  if (backup === undefined || backupFailureCauseOf(backup) !== "refused") return record;
   return Object.keys(others).length === 0 ? rest : { ...rest, lastFailures: others };
 }
 

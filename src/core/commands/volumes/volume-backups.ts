@@ -394,7 +394,12 @@ export function recordWaitReason(id: VolumeId, runId: BackupRun["id"], message: 
  * Records a failed attempt. `isPermanent` means that a retry would fail in the same way. `failedSpan` is the period in
  * which backups have failed, and is used to find their incomplete snapshots.
  */
-export function recordRunFailure({ id, runId, nowMs }: FinishedRun, message: string, isPermanent: boolean): Update {
+export function recordRunFailure(
+  { id, runId, nowMs }: FinishedRun,
+  message: string,
+  isPermanent: boolean,
+  isRefusal = false,
+): Update {
   return (state) => {
     const stored = backupOf(state, id);
     const { run } = stored;
@@ -417,12 +422,18 @@ export function recordRunFailure({ id, runId, nowMs }: FinishedRun, message: str
     // not make, because that is detected only after the snapshot has been restored.
     const mayBeEmpty = run.mayDeletePrevious === true && (failures > 1 || message.includes(FOREIGN_SNAPSHOT_MESSAGE));
     const finalMessage = mayBeEmpty ? `${message}. ${PREVIOUS_DATA_WARNING}` : message;
+    const cause = mayBeEmpty ? "data_deleted" : isRefusal && "refused";
     const record = {
       ...rest,
       ...(mayBeEmpty ? { ownRepositories: [] } : {}),
       lastFailures: {
         ...rest.lastFailures,
-        [run.kind]: { atMs: nowMs, message: finalMessage, ...(madeNoSnapshot && { madeNoSnapshot }) },
+        [run.kind]: {
+          atMs: nowMs,
+          message: finalMessage,
+          ...(cause && { cause }),
+          ...(madeNoSnapshot && { madeNoSnapshot }),
+        },
       },
     };
     const operation = run.kind === "verify" ? "trial restore" : run.kind;

@@ -169,9 +169,8 @@ function converge(
   const failureText = failed.length === 0 ? "" : describeUnhealthy(failed.length, failed.length + done.length);
   const finishedRollout = failureText === "" ? rollout : { ...rollout, unhealthy: failed.length };
   if (rollout.state === "rolling_back") {
-    const cause = service.changeReason.startsWith("rolled back by request")
-      ? " by request"
-      : `: ${service.changeReason}`;
+    const isManual = service.isRollback && service.isAutoRollback !== true;
+    const cause = isManual ? " by request" : `: ${service.changeReason}`;
     const message = `rolled back to version ${rollout.toVersion}${cause}`;
     complete(
       builder,
