@@ -3,6 +3,7 @@
 
 import axe from "axe-core";
 import { expect, test } from "vitest";
+import { addChannels } from "./channels.ts";
 import { expectText, navigate, terminalOf } from "./chromium.ts";
 import { addResources } from "./resources.ts";
 import { expectUsable } from "./screenshots.ts";
@@ -32,6 +33,7 @@ const PAGES = {
   secrets: "smtp_password",
   images: "tools:1",
   certificates: "shop.example.com",
+  notifications: "delivered ops",
   events: "service.created",
   audit: "stack.deploy",
   deploy: "Show the plan",
@@ -40,6 +42,7 @@ const PAGES = {
 /** For each dialog: its page, the button that opens it, and a text that appears when it has loaded. */
 const DIALOGS = {
   "environment-dialog": ["services/shop_web", "Change environment", "Remove"],
+  "channel-dialog": ["notifications", "Add channel", "For example"],
   "secret-dialog": ["secrets", "Create secret", "from a file"],
   "restore-dialog": ["volumes/shop_data", "Restore", "stale data"],
 } as const;
@@ -55,6 +58,7 @@ test.each([
     const shop = await openShop();
     const { page, main } = shop;
     await addResources(shop);
+    await addChannels(shop);
     const look = `${device.replace(" ", "-")}-${colorScheme}`;
     await page.setViewportSize({ width, height });
     await page.emulateMedia({ colorScheme });

@@ -46,6 +46,11 @@ const PAGES: readonly Page[] = [
     title: "Certificates",
     View: lazyPage(async () => (await import("./lists.tsx")).Certificates),
   },
+  {
+    path: "notifications",
+    title: "Notifications",
+    View: lazyPage(async () => (await import("./notifications.tsx")).Notifications),
+  },
   { path: "events", title: "Events", View: lazyPage(async () => (await import("./lists.tsx")).Events) },
   {
     path: "audit",

@@ -117,6 +117,7 @@ function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readon
 }
 
 function SubjectName({ subject: { kind, name } }: Pick<ClusterProblem, "subject">): VNode {
+  if (kind === "channel") return <a href={href("notifications")}>Channel {name}</a>;
   const kindWithPage = KINDS_WITH_PAGE.find((candidate) => candidate === kind);
   if (kindWithPage !== undefined) return <Link page={`${kindWithPage}s`} name={name} />;
   return <>{`${kind.charAt(0).toUpperCase()}${kind.slice(1)} ${name}`}</>;
