@@ -286,9 +286,10 @@ export async function waitUntil(
   what: string,
   timeoutMs: number,
   check: () => Promise<boolean> | boolean,
+  maxPauseMs: number = POLL_INTERVAL_MS.last,
 ): Promise<number> {
   const started = performance.now();
-  for (let pauseMs: number = POLL_INTERVAL_MS.first; ; pauseMs = Math.min(pauseMs * 1.25, POLL_INTERVAL_MS.last)) {
+  for (let pauseMs: number = POLL_INTERVAL_MS.first; ; pauseMs = Math.min(pauseMs * 1.25, maxPauseMs)) {
     const isDone = await check();
     const tookMs = performance.now() - started;
     if (isDone) {

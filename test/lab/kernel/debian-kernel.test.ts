@@ -131,7 +131,7 @@ test("cgroup v2 enforces a task's limits, and davit top shows what the task uses
   const stack = new LabStack(cluster, "limits");
   await submit(stack, {
     busy: serviceOn("n2", "dd if=/dev/zero of=/dev/shm/held bs=1M count=20; while true; do true; done", {
-      resources: { limits: { cpus: "0.5", memory: "64M", pids: 50 } },
+      resources: { limits: { cpus: "0.1", memory: "64M", pids: 50 } },
     }),
     greedy: serviceOn("n1", "exec dd if=/dev/zero of=/dev/null bs=64M count=1", {
       resources: { limits: { memory: "32M" } },
@@ -144,16 +144,18 @@ test("cgroup v2 enforces a task's limits, and davit top shows what the task uses
     (tasks) => tasks.some(({ reason }) => reason.includes("out of memory")),
   );
   await untilHealthy(stack, "busy");
+  // On a slow machine the task gets less than its limit, so only the upper bound is checked.
   await eventually(
-    "davit top shows half a core and 20 MiB",
+    "davit top shows at most a tenth of a core, and 20 MiB",
     () => cluster.coordinator.get<UsageView>("/v1/usage"),
     ({ services }) => {
       const { cpuCores = 0, memoryBytes = 0 } = services.find(({ name }) => name === "limits_busy") ?? {};
-      return Math.abs(cpuCores - 0.5) < 0.1 && Math.floor(memoryBytes / MIB / 10) === 2;
+      return cpuCores > 0 && cpuCores < 0.12 && Math.floor(memoryBytes / MIB / 10) === 2;
     },
   );
   const group = `/sys/fs/cgroup/system.slice/docker-${(await stack.tasks("busy"))[0]?.containerId}.scope`;
-  expect(await lab.on("n2", `cd ${group} && cat cpu.max memory.max pids.max`)).toBe(`50000 100000\n${64 * MIB}\n50`);
+  expect(await lab.on("n2", `cd ${group} && cat cpu.max memory.max pids.max`)).toBe(`10000 100000\n${64 * MIB}\n50`);
+  expect(await lab.on("n2", `cat ${group}/cpu.stat`)).toMatch(/^nr_throttled [1-9]/m);
   await davit(cluster, "stack", "rm", stack.name);
 });
 

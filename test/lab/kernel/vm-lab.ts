@@ -12,6 +12,8 @@ import type { LabStack, ServiceText } from "../stack.ts";
 export const VM_TIMEOUT_MS = 900_000;
 /** The first use builds the disk image. For arm64, that runs the installation of all packages in emulation. */
 const CREATE_TIMEOUT_MS = 3_000_000;
+/** Faster polling would use up an emulated processor. */
+const MAX_POLL_PAUSE_MS = 4_000;
 
 export class VmLab extends Lab {
   /** Creates the network and the registry, then creates the hosts and boots them. */
@@ -115,7 +117,7 @@ export async function eventually<Value>(
 ): Promise<Value> {
   const passed: Value[] = [];
   let last = "";
-  await waitUntil(what, VM_TIMEOUT_MS, async () => {
+  const hasPassed = async (): Promise<boolean> => {
     try {
       const value = await read();
       last = JSON.stringify(value);
@@ -124,7 +126,8 @@ export async function eventually<Value>(
       last = String(error);
     }
     return passed.length > 0;
-  }).catch((cause: unknown) => {
+  };
+  await waitUntil(what, VM_TIMEOUT_MS, hasPassed, MAX_POLL_PAUSE_MS).catch((cause: unknown) => {
     throw new Error(`${String(cause)}: ${last}`, { cause });
   });
   return passed[0] as Value;
