@@ -57,8 +57,8 @@ export class StagingCleanupController extends Controller {
 
   /**
    * Adds the staging volumes that are in use now to `#trackedNames`. Returns the tracked names whose operation has
-   * ended. `filledStagingNames` is like `ownedStagingNames`, but omits replicas whose last sync was complete, because
-   * they have no staging volume.
+   * ended. `ownedStagingNames` lists the names that operations may use. `filledStagingNames` lists only those that can
+   * hold data now: after a complete sync, a replica has no staging volume.
    */
   #endedNames(state: State, nodeId: NodeId): readonly string[] {
     const ownedNames = ownedStagingNames(state, nodeId);

@@ -69,7 +69,7 @@ export function abortRollout(input: ServiceRef): Command<Service> {
       const reason =
         rollout.fromVersion === undefined
           ? "it is the first deployment, so there is no earlier version"
-          : `it only replaces the tasks of version ${rollout.toVersion}, so there is no earlier version`;
+          : `it only restarts the tasks and keeps version ${rollout.toVersion}, so there is no earlier version`;
       const hint =
         rollout.fromVersion === undefined
           ? `remove it: davit service rm ${service.name}`

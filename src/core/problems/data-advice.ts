@@ -1,5 +1,5 @@
-// Builds the advice for a volume whose current data is unavailable. The options are listed best first: the second copy
-// on another node, a backup, an old copy, and an empty volume. Pure.
+// Builds the advice for a volume whose current data is unavailable. The options, from best to worst, are: the volume's
+// replica on another node (users know it as its "second copy"), a backup, stale data, and an empty volume. Pure.
 
 import type { VolumeView } from "../../contract/volumes.ts";
 import { formatSpan } from "../facts/rollouts.ts";

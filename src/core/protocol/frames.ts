@@ -33,8 +33,8 @@ export const MAX_SECTION_BYTES = MAX_FRAME_BYTES - 64 * 1024;
  */
 export const ASSIGNMENTS_PART_BYTES = 1024 * 1024;
 /**
- * The limit for assignment bytes that are sent but not yet confirmed. Above it, further assignments wait. Half of
- * MAX_QUEUED_BYTES.
+ * The next part of the assignments is sent only while the node has confirmed all but this many bytes. That part may
+ * itself be larger. Half of MAX_QUEUED_BYTES.
  */
 export const MAX_UNCONFIRMED_ASSIGNMENT_BYTES = 32 * 1024;
 /**
@@ -52,7 +52,10 @@ export const ROUTES_PART_BYTES = 24 * 1024;
  * carries nothing else.
  */
 export const STORED_STATE_PART_CHARS = 1024 * 1024;
-/** If more bytes than this wait to be written to a control stream, the session is closed as stuck. */
+/**
+ * If more bytes than this wait to be written to a control stream, the session is closed as stuck. One frame that is
+ * larger than this limit may wait in addition.
+ */
 export const MAX_QUEUED_BYTES = 64 * 1024;
 
 /**
@@ -73,8 +76,8 @@ export type Challenge = {
 
 /**
  * Requests the node's stored state without changing it. A coordinator that is being restored from a backup sends this
- * instead of `open`. `token` is a JWT with aud = node ID, scope agent:held and a `challenge` claim. `offset` is the
- * start of the next part.
+ * instead of `open`. `token` is a JWT with aud = node ID, the scope `agent:held` (read what the agent has
+ * stored) and a `challenge` claim. `offset` is the start of the next part.
  */
 export type StoredStateRequest = {
   readonly type: "storedStateRequest";

@@ -98,7 +98,10 @@ export type TransferOperations = {
     result: null;
   };
   pauseUsers: { request: { readonly volumes: readonly string[]; readonly limitMs: number }; result: Pause };
-  /** Resumes the paused containers. Rejects if one was running again, because it may have written during the copy. */
+  /**
+   * Resumes the paused containers. Rejects if something else has resumed one of them earlier, because that container
+   * may have written during the copy.
+   */
   resumeUsers: { request: Pause & { readonly volumes: readonly string[] }; result: null };
   /** Outputs the volume's files as a tar archive. */
   exportArchive: { request: { readonly volume: string }; result: null };

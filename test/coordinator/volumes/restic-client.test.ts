@@ -114,7 +114,7 @@ test("when restic reports an error without a reason for a file that still exists
 });
 
 test("a backup fails if restic reports missing files in a format that davit does not recognise", async () => {
-  await expect(backUp([{ message_type: "other" }])).rejects.toThrow("restic gave no names");
+  await expect(backUp([{ message_type: "other" }])).rejects.toThrow("restic did not name the unreadable files");
 });
 
 test("the snapshot of a failed backup is listed as incomplete, and can be restored only by its ID", async () => {
@@ -319,7 +319,7 @@ test("backup hooks run only in a container of the named services, and the backup
   const { warnings } = await backUpWithHooks("echo $CONTAINER >>ran", { services: ["shop_web"] });
   expect([host.sh("cat ran"), ...warnings]).toEqual([
     "shop_db",
-    expect.stringContaining("before and after did not run"),
+    expect.stringContaining("the 'before' and 'after' commands did not run"),
   ]);
 });
 

@@ -93,12 +93,13 @@ async function createSnapshot(
   const [code, backupStartS = 0] = status.split(" ").map(Number);
   const warnings =
     hasHooks && service === undefined
-      ? ["before and after did not run, because no container runs with the volume"]
+      ? ["the 'before' and 'after' commands did not run, because no container runs with the volume"]
       : [];
   const result = { ...parseBackupSummary(summary), warnings, notes: [] };
   if (code === 0) return result;
   const errors = errorLines.flatMap((line) => parseFileError(line) ?? []);
-  if (errors.length === 0) return { ...result, readFailure: `restic gave no names: ${errorLines.at(-1) ?? ""}` };
+  if (errors.length === 0)
+    return { ...result, readFailure: `restic did not name the unreadable files: ${errorLines.at(-1) ?? ""}` };
   const unclear = errors.filter(({ kind }) => kind === "unclear");
   const paths = Buffer.from(unclear.map(({ path }) => `${path}\0`).join(""));
   const times =

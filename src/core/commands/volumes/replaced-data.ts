@@ -19,6 +19,7 @@ export type ReplacedData = {
   readonly name: string;
   readonly nodeId: NodeId;
   readonly atMs: number;
+  /** True if this is a replica that was saved from being overwritten, because its volume had lost most of its data. */
   readonly isKeptCopy?: boolean;
 };
 

@@ -73,7 +73,10 @@ async function createSnapshot(
   if (result.exitCode !== 0 && result.exitCode !== EXIT_INCOMPLETE) throw resticError(result);
   const summary = parseBackupSummary(result.stdout);
   if (result.exitCode !== 0 && !hasFileError)
-    return { ...summary, readFailure: `restic gave no names: ${describeResticFailure(result.errorTail)}` };
+    return {
+      ...summary,
+      readFailure: `restic did not name the unreadable files: ${describeResticFailure(result.errorTail)}`,
+    };
   const missed: string[] = [];
   for (const error of errors)
     if (error.kind === "unreadable" || !(await hasVanished(resolve(dirname(path), error.path), startedMs)))
