@@ -96,9 +96,12 @@ test.each([
   ["the process ID belongs to another program", "kubelet --containerd=SOCKET", undefined],
   ["the process does not exist", "dockerd --containerd=SOCKET", "99999999"],
   ["the process ID file is empty", "dockerd --containerd=SOCKET", ""],
-])("pinging Docker succeeds despite a hanging containerd if %s", async (_, commandLine, pid) => {
-  const host = await startDocker(commandLine);
-  if (pid !== undefined) await writeFile(host.pidFile, pid);
-  await startContainerd(host);
-  await expect(new DockerEngine(host.dockerSocket, SHORT_TIMEOUT_MS).ping()).resolves.toBeUndefined();
-});
+])(
+  "pinging Docker succeeds despite a hanging containerd if the agent cannot tell that Docker uses that containerd (case: %s)",
+  async (_, commandLine, pid) => {
+    const host = await startDocker(commandLine);
+    if (pid !== undefined) await writeFile(host.pidFile, pid);
+    await startContainerd(host);
+    await expect(new DockerEngine(host.dockerSocket, SHORT_TIMEOUT_MS).ping()).resolves.toBeUndefined();
+  },
+);

@@ -37,14 +37,17 @@ class HangingEngine extends FakeEngine {
 test.each([
   ["does not count while the engine is stopped", StoppedEngine, undefined],
   ["counts while the engine answers", FakeEngine, false],
-])("when a health check's command cannot be started, that failure %s", async (_, Engine, healthy) => {
-  const clock = new FakeClock();
-  const prober = new Prober(createProbeRunner(new Engine(clock), clock), clock, () => {});
-  const health = { ...template().health, probe: { kind: "command", argv: ["true"] } } as const;
-  prober.sync([{ containerId: "c1", taskId: asId("task"), address: "127.0.0.1", health }]);
-  await clock.advance(20_000);
-  expect(prober.verdicts.get("c1")?.healthy).toBe(healthy);
-});
+])(
+  "a health check command that cannot be started counts as a failure only while Docker is running (case: the failure %s)",
+  async (_, Engine, healthy) => {
+    const clock = new FakeClock();
+    const prober = new Prober(createProbeRunner(new Engine(clock), clock), clock, () => {});
+    const health = { ...template().health, probe: { kind: "command", argv: ["true"] } } as const;
+    prober.sync([{ containerId: "c1", taskId: asId("task"), address: "127.0.0.1", health }]);
+    await clock.advance(20_000);
+    expect(prober.verdicts.get("c1")?.healthy).toBe(healthy);
+  },
+);
 
 test("the agent collects its host's details within two seconds, even if Docker hangs", async () => {
   const clock = new FakeClock();

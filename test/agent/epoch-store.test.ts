@@ -34,7 +34,7 @@ describe("two concurrent session handshakes", () => {
     expect(JSON.parse(disk.durable.get("epoch.json") ?? "")).toEqual(C);
   });
 
-  test("when two coordinators connect concurrently, the one with the newer epoch first, the agent refuses the older one", async () => {
+  test("when two coordinators connect concurrently and the one with the newer epoch is first, the agent refuses the one with the older epoch", async () => {
     const { disk, kinds } = await acceptConcurrently(AFTER_B, AFTER_A);
     expect(kinds).toEqual(["accepted", "forked"]);
     expect(JSON.parse(disk.durable.get("epoch.json") ?? "")).toEqual(C);

@@ -29,22 +29,25 @@ test.each([
   ["has failed and the disk is still full", "ActiveState=failed\nResult=exit-code\n", 0, false],
   ["was stopped by a user", "ActiveState=inactive\nResult=success\n", 1e9, false],
   ["was stopped by a user and had to be killed", "ActiveState=failed\nResult=timeout\n", 1e9, false],
-])("the agent decides whether to start Docker when Docker %s", async (_, stdout, free, isStarted) => {
-  const clock = new FakeClock();
-  const verbs: string[] = [];
-  const capacity = { free, total: 1e10 };
-  const recovery = startDiskRecovery({
-    clock,
-    log: silentLog,
-    run: async ([, verb = ""]) => {
-      verbs.push(verb);
-      return { exitCode: 0, stdout, stderr: "" };
-    },
-    reserve: { fill: async () => {} },
-    readResources: () => ({ fileSystems: [{ path: "/", bytes: capacity, inodes: capacity }], memoryBytes: capacity }),
-    isEngineDown: () => true,
-  });
-  await clock.advance(1_000);
-  recovery.stop();
-  expect(verbs.includes("start")).toBe(isStarted);
-});
+])(
+  "the agent starts Docker only if Docker failed by itself and the disk has room (case: Docker %s)",
+  async (_, stdout, free, isStarted) => {
+    const clock = new FakeClock();
+    const verbs: string[] = [];
+    const capacity = { free, total: 1e10 };
+    const recovery = startDiskRecovery({
+      clock,
+      log: silentLog,
+      run: async ([, verb = ""]) => {
+        verbs.push(verb);
+        return { exitCode: 0, stdout, stderr: "" };
+      },
+      reserve: { fill: async () => {} },
+      readResources: () => ({ fileSystems: [{ path: "/", bytes: capacity, inodes: capacity }], memoryBytes: capacity }),
+      isEngineDown: () => true,
+    });
+    await clock.advance(1_000);
+    recovery.stop();
+    expect(verbs.includes("start")).toBe(isStarted);
+  },
+);

@@ -53,7 +53,7 @@ test("a function behind the ingress sees the URL that the client used", async ()
   expect(await answer?.text()).toBe("https://a.test/pay?card=1");
 });
 
-test("copies of a function's request keep the URL that the client used, and its body", async () => {
+test("cloning a request inside a function keeps the request's body and the URL that the client used", async () => {
   const headers = { "x-forwarded-proto": "https" };
   const request = withClientUrl(new Request("http://a.test/pay", { method: "POST", body: "card", headers }));
   const clone = request.clone();
@@ -102,14 +102,17 @@ test.each([
   [{ unresponsiveMs: 31_000, isLoaded: false }, "504"],
   [{ usedBytes: 90 }, "503"],
   [{ usedBytes: 90, limitBytes: Infinity }, undefined],
-])("in the case %j, a function's watchdog responds with the status %s", (signs, status) => {
-  const limits = { port: 8080, timeoutMs: 2_000, loadWithinMs: 30_000 };
-  const verdict = findKillReason(
-    { isLoaded: true, unresponsiveMs: 0, usedBytes: 80, limitBytes: 100, ...signs },
-    limits,
-  );
-  expect(verdict?.status.slice(0, 3)).toBe(status);
-});
+])(
+  "a function's watchdog stops a process that hangs or uses too much memory, but not a healthy one (process state: %j, HTTP status: %s)",
+  (signs, status) => {
+    const limits = { port: 8080, timeoutMs: 2_000, loadWithinMs: 30_000 };
+    const verdict = findKillReason(
+      { isLoaded: true, unresponsiveMs: 0, usedBytes: 80, limitBytes: 100, ...signs },
+      limits,
+    );
+    expect(verdict?.status.slice(0, 3)).toBe(status);
+  },
+);
 
 test("a function's callers are read from the kernel's TCP table, and its outgoing connections are ignored", () => {
   fc.assert(
@@ -126,7 +129,7 @@ test("a function's callers are read from the kernel's TCP table, and its outgoin
 test.each([
   ["/lib/aarch64-linux-gnu/libc.so.6", "/lib/ld-linux-aarch64.so.1"],
   ["/lib64/libc.so.6", "/lib64/ld-linux-x86-64.so.2"],
-])("the library %s and its loader are read from the output of ldd", (libc, loader) => {
+])("parsing the output of `ldd` returns the paths of the C library (%s) and of the dynamic loader", (libc, loader) => {
   const output = `\tlinux-vdso.so.1 (0x00007f01)\n\tlibc.so.6 => ${libc} (0x00007f02)\n\t${loader} (0x00007f03)\n`;
   expect(parseLibraryPaths(output)).toEqual([libc, loader]);
 });

@@ -111,7 +111,7 @@ describe("a nearly full disk", () => {
     expect(await imagesLeft([], { reason: "registry.lab: it has no such image" })).toHaveLength(3);
   });
 
-  test("the agent removes no image early until a coordinator has told it which images to keep", async () => {
+  test("the agent does not remove images before their retention time until a coordinator has told the agent which images to keep", async () => {
     expect(await imagesLeft(undefined)).toHaveLength(3);
   });
 });

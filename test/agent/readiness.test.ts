@@ -81,7 +81,7 @@ describe("readiness from a container's listening sockets", () => {
     expect(evaluateListening(listen([80]), sockets("10.210.1.10:80")).ok).toBe(true);
   });
 
-  test("when a container listens on only some required ports, or misses only optional ones, readiness waits up to 10 s without a warning", () => {
+  test("the readiness check waits up to 10 s, without a warning, for a container that listens on only some required ports or lacks only optional ones", () => {
     const late = { ok: false, answer: "", graceMs: 10_000 };
     expect(evaluateListening(listen([80, 443]), sockets("any:80"))).toEqual(late);
     expect(evaluateListening(listen([], [5671, 5672]), sockets())).toEqual(late);

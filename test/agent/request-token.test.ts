@@ -50,7 +50,7 @@ describe("request tokens", () => {
     ["of an earlier epoch", { epoch: 3 }, "unauthenticated", "another epoch"],
     ["of another start with the same number", { epochNonce: "x" }, "unauthenticated", "another epoch"],
     ["that has expired", { exp: ISSUER_MS / 1_000 - 10 }, "unauthenticated", "expired"],
-  ])("the agent refuses a request token %s", async (_, claims, code, words) => {
+  ])("the agent refuses an invalid request token (case: a token %s)", async (_, claims, code, words) => {
     const checking = checkRequest(nodeAt(new FakeClock()), await tokenOf(claims), "agent:logs");
     await expect(checking).rejects.toMatchObject({ code, message: expect.stringContaining(words) });
   });

@@ -16,10 +16,13 @@ test.each([
   ["6 % are free after the disk was full", { free: 0.6 * GIB, total: 10 * GIB }, PLENTY, true, "space"],
   ["the inodes are used up", PLENTY, { free: 10, total: 1e6 }, false, "inodes"],
   ["the file system does not count inodes", PLENTY, { free: 0, total: 0 }, false, "none"],
-])("the agent decides whether to report a disk problem when %s", (_, bytes, inodes, isActive, expected) => {
-  const resources = { fileSystems: [{ path: "/data", bytes, inodes }], memoryBytes: PLENTY };
-  expect(diskPressure(resources, isActive) ?? "none").toContain(expected);
-});
+])(
+  "the agent reports a disk problem only when space or inodes are running out (case: %s)",
+  (_, bytes, inodes, isActive, expected) => {
+    const resources = { fileSystems: [{ path: "/data", bytes, inodes }], memoryBytes: PLENTY };
+    expect(diskPressure(resources, isActive) ?? "none").toContain(expected);
+  },
+);
 
 test("a node with a read-only disk reports the condition 'disk', with a label and remedy specific to read-only disks", () => {
   const fileSystems = [{ path: "/data", bytes: PLENTY, inodes: PLENTY, isReadOnly: true }];
@@ -38,7 +41,7 @@ test.each([
   [false, ["ingress"]],
   [true, []],
 ])(
-  "when the ingress proxy does not start and the host's shutdown state is %s, the node reports the conditions %j",
+  "a node reports a failing ingress proxy unless the host is shutting down (shutting down: %s, reported conditions: %j)",
   async (isShuttingDown, names) => {
     const clock = new FakeClock();
     const monitor = new ConditionMonitor({

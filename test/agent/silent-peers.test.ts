@@ -57,7 +57,7 @@ describe("a peer that falls silent", () => {
     expect(world.standing(2)).toBe("in");
   });
 
-  test("when a peer node stops reporting, its 'ready' reports expire at once, but 'not ready' reports last ten seconds or until a coordinator connects", async () => {
+  test("when a peer node goes silent, its 'ready' reports expire at once, but its 'not ready' reports last ten seconds or until a coordinator connects", async () => {
     await world.begin();
     world.endpoints = [endpoint(PEER, 2), endpoint(PEER, 4, "waiting")];
     await world.authenticatedStream(4);

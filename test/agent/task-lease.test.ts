@@ -126,14 +126,14 @@ describe("a task with local data after a reboot", () => {
     return world;
   }
 
-  test("the task starts as soon as a coordinator confirms the node's assignments", async () => {
+  test("after a reboot, a task that waits for confirmation that its volume data is current starts once a coordinator confirms the node's assignments", async () => {
     const world = await rebooted();
     confirm(world);
     await world.clock.advance(1_000);
     expect(world.engine.running).toHaveLength(1);
   });
 
-  test("without a coordinator, the task starts after a minute", async () => {
+  test("after a reboot without a coordinator, a task that waits for confirmation that its volume data is current starts after a minute", async () => {
     const world = await rebooted();
     await world.clock.advance(31_000);
     expect(world.engine.running).toHaveLength(1);

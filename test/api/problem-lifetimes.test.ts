@@ -46,7 +46,7 @@ test.each([
   [10_000, 3 * MINUTE_MS],
   [5 * MINUTE_MS, 10 * MINUTE_MS],
 ])(
-  "a task that crashes every %i ms is one problem with the last exit code, until it has run for %i ms",
+  "a task that crashes every %i ms is reported as a single problem with the last exit code, until the task has run for %i ms",
   async (intervalMs, recoveryMs) => {
     const serving = await serveShop(WEB);
     const { model } = serving.backend;
@@ -72,7 +72,7 @@ test.each([
   },
 );
 
-test("a crash loop goes on while a task without attempts left is replaced", async () => {
+test("a crash loop is still reported as a problem while a task that has no attempts left is being replaced", async () => {
   const serving = await serveShop(WEB);
   const { model } = serving.backend;
   const { id } = liveTask(serving);
@@ -84,7 +84,7 @@ test("a crash loop goes on while a task without attempts left is replaced", asyn
   expect(await problemsOf(serving), "while the replacement runs").toMatchObject([{ isCrashLoop: true }]);
 });
 
-test("crashes that are days apart, and failed image downloads, are no crash loop once the task runs", async () => {
+test("a running task is not reported as crash-looping because of crashes that were days apart or failed image pulls", async () => {
   const serving = await serveShop(WEB);
   for (const attempt of [1, 2, 3, 4]) {
     serving.backend.model.nowMs += DAY_MS;
@@ -95,7 +95,7 @@ test("crashes that are days apart, and failed image downloads, are no crash loop
   expect(await problemsOf(serving)).toEqual([]);
 });
 
-test("a task that neither fails nor becomes healthy is a problem after ten minutes", async () => {
+test("a task that neither fails nor becomes healthy is reported as a problem after ten minutes", async () => {
   const serving = await serveShop(WEB);
   report(serving, { state: "preparing" });
   serving.backend.model.nowMs += 9 * MINUTE_MS;
@@ -104,7 +104,7 @@ test("a task that neither fails nor becomes healthy is a problem after ten minut
   expect(await problemsOf(serving)).toMatchObject([{ cause: "slow_start", summary: "does not run" }]);
 });
 
-test("an update that has failed and is paused is a problem until it is rolled back", async () => {
+test("a failed and paused update is reported as a problem until it is rolled back", async () => {
   const serving = await serveShop(serviceOf("shop", "web"));
   const { client, backend } = serving;
   backend.model.broken.add("web:bad");
@@ -118,7 +118,7 @@ test("an update that has failed and is paused is a problem until it is rolled ba
   expect(await problemsOf(serving)).toEqual([]);
 });
 
-test("a failed job stays a problem while its next run cannot start", async () => {
+test("a failed job is still reported as a problem while its next run cannot start", async () => {
   const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
   const job = { ...JOB, schedule: { cron: "*/10 * * * * *", timezone: "UTC" } };
   const serving = await serveShop({ ...serviceOf("shop", "dump", { mode }), job });
@@ -128,7 +128,7 @@ test("a failed job stays a problem while its next run cannot start", async () =>
   expect((await problemsOf(serving)).map(({ kind }) => kind)).toEqual(["job_blocked", "job_failed"]);
 });
 
-test("services that wait for a lost node name it as their cause, and a service with its own fault does not", async () => {
+test("the problem of a service that waits for a lost node names that node as its cause, unlike the problem of a service that fails by itself", async () => {
   const constraints = [{ attribute: "node.hostname", operator: "==", value: "n1" }] as const;
   const placement = { constraints, spreadOver: [], maxPerNode: 0, platforms: [] };
   const services = [
@@ -152,7 +152,7 @@ test("services that wait for a lost node name it as their cause, and a service w
   ]);
 });
 
-test("a token is a problem from two weeks before it expires until it is revoked, unless it was created for a short time", async () => {
+test("a token is reported as a problem from two weeks before its expiry until it is revoked, unless it was created with a short lifetime", async () => {
   const serving = await serveShop(WEB);
   const { client, backend } = serving;
   await client("POST /v1/tokens", { body: { name: "ci", role: "deployer", stack: "shop" } });
@@ -169,7 +169,7 @@ test("a token is a problem from two weeks before it expires until it is revoked,
   expect(await problemsOf(serving)).toEqual([]);
 });
 
-test("the coordinator's disk is a problem when it is nearly full and when a write fails, until space is freed", async () => {
+test("the coordinator's disk is reported as a problem when it is nearly full or a write fails, until space is freed", async () => {
   const serving = await serveShop(WEB);
   const { client, backend } = serving;
   const { storageController, disk, file } = backend;

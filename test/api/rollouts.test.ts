@@ -109,7 +109,7 @@ describe("a rollout", () => {
     );
   });
 
-  test("a rollback does not return to an aborted version unless that version is named", async () => {
+  test("a rollback does not return to an aborted version unless the user asks for that version by number", async () => {
     const { client, backend } = await serveAt(web("web:v1"));
     await deploy(client, stackOf("shop", [web("web:v2")]));
     backend.run(1_000);

@@ -109,7 +109,7 @@ describe("the secrets of a stack", () => {
 });
 
 describe("a shared secret", () => {
-  test("replacing a shared secret updates every service that uses it, and restarts services that depend on those with restart: true", async () => {
+  test("replacing a shared secret updates every service that uses the secret, and restarts their dependents that set `restart: true`", async () => {
     const serving = await serve();
     const { client, backend } = serving;
     backend.model.node("n1");

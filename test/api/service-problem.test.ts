@@ -102,7 +102,7 @@ test("when an update fails, the service's problem suggests a rollback, and rolli
 });
 
 test.each(["service", "job"])(
-  "a service that depends on another %s reports a problem only once that dependency has failed",
+  "a service that waits for a dependency (a %s) reports a problem only once that dependency has failed",
   async (kind) => {
     const { backend, client } = await serve();
     backend.model.node("n1");
@@ -172,15 +172,18 @@ test.each([
   ["has a port", [PORT], "", "ended"],
   ["was stopped from outside", [], STOPPED, "ended"],
   ["has no port and ended by itself", [], "", undefined],
-])("the API reports the right cause for a service's problem when a completed task %s", (_, ports, reason, cause) => {
-  const model = deployed({ ports, restart: UNTIL_DONE });
-  model.run(12_000);
-  changeStatus(model, { state: "complete", exitCode: 0, exhausted: true, reason });
-  expect(problemIn(model)?.cause).toBe(cause);
-  if (cause === undefined) return;
-  expect(problemIn(model)?.hint).toContain("davit service restart web");
-  expect(progressView(model.world(), "web", false).message).toContain("davit service restart web");
-});
+])(
+  "a completed task is reported as a problem only if it has a port or was stopped from outside (case: the task %s)",
+  (_, ports, reason, cause) => {
+    const model = deployed({ ports, restart: UNTIL_DONE });
+    model.run(12_000);
+    changeStatus(model, { state: "complete", exitCode: 0, exhausted: true, reason });
+    expect(problemIn(model)?.cause).toBe(cause);
+    if (cause === undefined) return;
+    expect(problemIn(model)?.hint).toContain("davit service restart web");
+    expect(progressView(model.world(), "web", false).message).toContain("davit service restart web");
+  },
+);
 
 test("a global service reports a problem when no node has the required label any more, but reports none while starting", () => {
   const model = new WorldModel();
@@ -202,7 +205,7 @@ test.each([
   ["is lost", (model: WorldModel) => model.lose(asId("n1")), "davit volume forget data"],
   ["has no Docker", stopDocker, "restart Docker on n1"],
 ])(
-  "when a service is scaled to zero and the node with its data %s, the service reports that problem, with the same hint after waking",
+  "a service that is scaled to zero reports the same problem and hint before and after waking (case: the node with its data %s)",
   (_, fail, hint) => {
     const model = deployed({ volume: "data" });
     fallAsleep(model);
@@ -253,7 +256,7 @@ test.each([
   [2, undefined],
   [4, "exit"],
 ])(
-  "when a task is healthy in attempt %i, its service reports the problem cause %s until the task has run for three minutes",
+  "a healthy task is reported as a problem for three minutes only if it needed many attempts (attempt: %i, problem cause: %s)",
   (attempt, cause) => {
     const model = deployed();
     model.run(12_000);
@@ -284,7 +287,7 @@ test("a service reports a problem when its update cannot stop the old task becau
   expect(problemIn(model)).toMatchObject({ cause: "replacement_blocked", hint: "start or restart Docker on n1" });
 });
 
-test("when the node with a service's data is confirmed dead, the reported problem names the second copy with its age, and an empty volume last", () => {
+test("when the node with a service's data is confirmed dead, the hint suggests the volume replica with its age, and an empty volume as a last resort", () => {
   const model = deployed({ volume: "data" });
   model.run(12_000);
   model.node("n2");

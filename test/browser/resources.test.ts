@@ -141,7 +141,7 @@ test("the dashboard starts a backup, shows its progress and result, and reports 
   await expectText(page.getByRole("row"), "1a2b3c4d");
 });
 
-test("a restore says what it replaces, restores the chosen snapshot, and succeeds only when the data is in place", async () => {
+test("a volume restore in the dashboard says what it will replace, uses the chosen snapshot, and reports success only once the data is in place", async () => {
   const shop = await openShop("deployer");
   const { page, main, client, backend } = shop;
   const operation = page.getByLabel("Last operation");
@@ -191,7 +191,7 @@ test("if a volume's node is lost, the dashboard asks for the node to which the b
   expect(backend.model.state.volumeBackup.get(id)?.run).toMatchObject({ nodeId: node, snapshot: "1a2b3c4d" });
 });
 
-test("a viewer sees deployments, secrets, images and snapshots, and no button that changes them", async () => {
+test("a viewer sees deployments, secrets, images and snapshots in the dashboard, but gets no buttons to change them", async () => {
   const shop = await openShop("viewer");
   const { page, main } = shop;
   await addResources(shop);

@@ -141,7 +141,7 @@ test("the dashboard lists a lost node as a problem, but not its services once th
   await expectText(main, `${node} is confirmed dead`);
 });
 
-test("davit dashboard logs the browser in through a login file, and the login survives opening a second dashboard", async () => {
+test("`davit dashboard` logs the browser in through a login file, and the login survives opening a second dashboard", async () => {
   const { client, browser } = await openShop();
   const home = mkdtempSync(join(tmpdir(), "davit-home-"));
   const [first, second] = [
@@ -206,7 +206,7 @@ test("a viewer gets no buttons and no shell in the dashboard, and sees no data a
   expect(await main.innerText()).not.toContain("shop");
 });
 
-test("a second browser needs a new dashboard link, and both browsers show an alert when davit dashboard exits", async () => {
+test("a second browser needs a new dashboard link, and both browsers show an alert when `davit dashboard` exits", async () => {
   const { page, browser, cli, link } = await openShop();
   const { page: other } = await visit(browser, cli.stdout.split("\n")[0] ?? "");
   await expectText(other.getByRole("alert"), "Each link works once");

@@ -38,17 +38,20 @@ test.each([["deploy -f good.yaml"], ["service update shop_web --image web:v1"], 
 test.each([
   ["during its update", 0],
   ["after the rollback", 60_000],
-])("deploying a failing Compose file again %s exits with code 6", async (_when, delayMs) => {
-  const { backend, cli } = await startBadUpdate();
-  backend.run(delayMs);
-  const done = cli.run("deploy", "-f", "bad.yaml");
-  await until(() => cli.stderr.includes("shop_web: converging"));
-  backend.run(60_000);
-  expect(await done).toBe(6);
-  expect(cli.stderr).toContain("rolled back to version 1");
-});
+])(
+  "`davit deploy` exits with code 6 when the same failing Compose file is deployed again %s",
+  async (_when, delayMs) => {
+    const { backend, cli } = await startBadUpdate();
+    backend.run(delayMs);
+    const done = cli.run("deploy", "-f", "bad.yaml");
+    await until(() => cli.stderr.includes("shop_web: converging"));
+    backend.run(60_000);
+    expect(await done).toBe(6);
+    expect(cli.stderr).toContain("rolled back to version 1");
+  },
+);
 
-test("rollout history shows the failed version as rolled back, and the running one as restored", async () => {
+test("`rollout history` shows the failed version as rolled back, and the running one as restored", async () => {
   const { backend, cli } = await startBadUpdate();
   backend.run(60_000);
   await cli.run("rollout", "history", "shop_web");

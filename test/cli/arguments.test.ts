@@ -25,7 +25,7 @@ describe("argument preprocessing", () => {
     expect(() => prepareArguments(["--host", "--json", "node", "ls"])).toThrow("--host needs a value");
   });
 
-  test("flags after the service name in service exec are passed to the command in the container", () => {
+  test("flags after the service name in `service exec` are passed to the command in the container", () => {
     expect(prepareArguments(["service", "exec", "-it", "-u", "root", "web", "ls", "-la", "--host", "x"])).toEqual({
       host: undefined,
       wantsJson: false,

@@ -100,7 +100,7 @@ describe("read-only commands", () => {
     expect(JSON.parse(cli.stdout)).toEqual(await client("GET /v1/services"));
   });
 
-  test("davit events lists past events and then exits", async () => {
+  test("`davit events` lists past events and then exits", async () => {
     const { cli, backend } = await shop({ passes: () => false });
     expect(await cli.run("events", "--type", "service.")).toBe(0);
     const told = backend.history.filter(({ type }) => type.startsWith("service."));
@@ -207,7 +207,7 @@ describe("commands that change the cluster", () => {
     expect(cli.stderr).toContain("nothing to change: give --address, --host-key, --endpoint, --name or --generic");
   });
 
-  test("node drain waits until the node is empty", async () => {
+  test("`node drain` waits until the node is empty", async () => {
     const { backend, cli } = await shop({ passes: () => false });
     backend.model.node("n2");
     backend.model.state.volume.clear();
@@ -231,7 +231,7 @@ describe("commands that change the cluster", () => {
     expect(cli.stderr).toContain("the drain continues in the background");
   });
 
-  test("node rm does not wait for a task that has completed", async () => {
+  test("`node rm` does not wait for a task that has completed", async () => {
     const { backend, client } = await serve();
     backend.model.node("n1");
     await deploy(client, stackOf("shop", [serviceOf("shop", "seed", { template: { restart: UNTIL_DONE } })]));
@@ -242,7 +242,7 @@ describe("commands that change the cluster", () => {
     expect(await new Harness({ client }).run("node", "rm", "n1")).toBe(0);
   });
 
-  test("node rm removes the node and prints each step", async () => {
+  test("`node rm` removes the node and prints each step", async () => {
     const { client, backend, cli } = await shop();
     backend.model.node("n2");
     expect(await cli.run("node", "rm", "n2")).toBe(0);
@@ -252,7 +252,7 @@ describe("commands that change the cluster", () => {
     expect((await client("GET /v1/nodes")).map((node) => node.name)).toEqual(["n1"]);
   });
 
-  test("registry login prompts for the password or reads it from standard input, and never prints it", async () => {
+  test("`registry login` prompts for the password or reads it from standard input, and never prints it", async () => {
     const { client } = await serve();
     const asking = new Harness({ client, answers: ["me", "secret"] });
     expect(await asking.run("registry", "login", "registry.test:5000")).toBe(0);
@@ -266,7 +266,7 @@ describe("commands that change the cluster", () => {
     expect((await client("GET /v1/registries")).map((registry) => registry.host)).toEqual(["registry.test:5000"]);
   });
 
-  test("token create prints only the token on standard output, and token ls shows a revoked token as revoked", async () => {
+  test("`token create` prints only the token on standard output, and `token ls` shows a revoked token as revoked", async () => {
     const { client } = await serve();
     const cli = new Harness({ client });
     expect(await cli.run("token", "create", "ci", "--role", "deployer", "--stack", "shop", "--expires", "12h")).toBe(0);
@@ -295,7 +295,7 @@ describe("commands that change the cluster", () => {
     expect((await client("GET /v1/services")).map((service) => service.name)).toEqual(["shop_web"]);
   });
 
-  test("stack config prints the merged Compose file without a coordinator", async () => {
+  test("`stack config` prints the merged Compose file without a coordinator", async () => {
     const cli = new Harness({ cwd: folderWith(COMPOSE) });
     expect(await cli.run("stack", "config")).toBe(0);
     expect(cli.stdout).toContain("image: web:v1");

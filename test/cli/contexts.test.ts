@@ -34,11 +34,14 @@ test.each([
   ["DAVIT_DATA_DIR", [], { DAVIT_DATA_DIR: "/data" }, undefined],
   ["--host, not DAVIT_CONTEXT", ["--host", "/a.sock"], { DAVIT_CONTEXT: "staging" }, "/a.sock"],
   ["--context, not DAVIT_HOST", ["--context", "staging"], { DAVIT_HOST: "/a.sock" }, STAGING],
-])("a command uses the cluster of %s", async (_, flags, env, host) => {
-  const cli = (await twoClusters()).cli({ env });
-  expect(await cli.run("stack", "ls", ...flags), cli.stderr).toBe(0);
-  expect(cli.cluster?.host).toBe(host);
-});
+])(
+  "a command selects its cluster from flags, environment variables or the current context (selected by: %s)",
+  async (_, flags, env, host) => {
+    const cli = (await twoClusters()).cli({ env });
+    expect(await cli.run("stack", "ls", ...flags), cli.stderr).toBe(0);
+    expect(cli.cluster?.host).toBe(host);
+  },
+);
 
 test.each([
   [["--host", "/a.sock", "--context", "staging"], {}, 2, "--host chooses /a.sock, but --context chooses staging"],
@@ -46,7 +49,7 @@ test.each([
   [["--context", "stagin"], {}, 3, "'stagin', but this machine has only: default, staging, production"],
   [["--context"], {}, 2, "--context needs a value"],
 ])(
-  "a command that selects its cluster with the settings %j and %j is refused before it connects",
+  "a command is refused before it connects if its choice of cluster is conflicting or invalid (flags: %j, environment: %j)",
   async (flags, env, code, message) => {
     const cli = (await twoClusters()).cli({ env });
     expect(await cli.run("stack", "ls", ...flags)).toBe(code);
@@ -68,7 +71,7 @@ test.each([
   ["edge", [], {}, "the Compose file names the context 'edge'"],
   ['"${TARGET:-}"', [], {}, "x-davit.context: is empty"],
 ])(
-  "a Compose file that names the context %s is not deployed when the command runs with the settings %j and %j",
+  "a deploy is refused if the Compose file's context is empty, unknown or contradicted (context: %s, flags: %j, environment: %j)",
   async (name, flags, env, message) => {
     const clusters = await twoClusters(`x-davit: {context: ${name}}\n${WEB}`);
     const cli = clusters.cli({ env });
@@ -128,7 +131,7 @@ test("on a terminal, `stack rm` asks for confirmation only if a context selected
   }
 });
 
-test("context add checks the address and token, and saves the token where only the user can read it", async () => {
+test("`context add` checks the address and token, and saves the token where only the user can read it", async () => {
   const { cli, url, tokenOf, file, home } = await twoClusters();
   const token = await tokenOf("viewer");
   for (const [stdin, args, message] of [

@@ -26,7 +26,7 @@ async function outage(): Promise<Serving & { readonly cli: Harness }> {
   return { ...serving, cli: new Harness({ client, nowMs: backend.nowMs() }) };
 }
 
-test("node ls, ps and service ls show a Docker outage on a node", async () => {
+test("`node ls`, `ps` and `service ls` show a Docker outage on a node", async () => {
   const { cli } = await outage();
   for (const command of [["node", "ls"], ["ps"], ["service", "ls"]]) expect(await cli.run(...command)).toBe(0);
   expect(cli.stdout).toMatch(/^n1 .* engine down .* Docker does not answer, .*systemctl status docker/m);
@@ -57,7 +57,7 @@ test("a drain finishes during a Docker outage and names the tasks that the node 
   );
 });
 
-test("node rm says that Docker does not answer, instead of waiting for the node's tasks to stop", async () => {
+test("`node rm` says that Docker does not answer, instead of waiting for the node's tasks to stop", async () => {
   const { backend, cli } = await outage();
   const { state } = backend.model;
   for (const task of state.task.values())

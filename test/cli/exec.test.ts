@@ -37,7 +37,7 @@ async function startService(options: HarnessOptions = {}) {
 }
 
 describe("davit service exec", () => {
-  test("service exec passes the command's flags on, forwards stdout and stderr, and returns the command's exit code", async () => {
+  test("`service exec` passes the command's flags on, forwards stdout and stderr, and returns the command's exit code", async () => {
     const { cli, asked, received, say, end } = await startService();
     const done = cli.run("service", "exec", "-u", "root", "-w", "/srv", "shop_web", "ls", "-la", "--json");
     await until(() => received.includes(`${EXEC_FRAME.stdin}:`));
@@ -76,7 +76,7 @@ describe("davit service exec", () => {
     expect(asked).toEqual([]);
   });
 
-  test("service exec restores the terminal when the connection breaks", async () => {
+  test("`service exec` restores the terminal when the connection breaks", async () => {
     const { cli, streams } = await startService({ isTerminal: true });
     const done = cli.run("service", "exec", "-it", "shop_web", "sh");
     await until(() => cli.onKey !== undefined);
@@ -86,7 +86,7 @@ describe("davit service exec", () => {
     expect(cli.terminalEvents.at(-1)).toBe("raw off");
   });
 
-  test("service exec fails when no task is running or the name is unknown", async () => {
+  test("`service exec` fails when no task is running or the name is unknown", async () => {
     const { backend, cli } = await startService();
     backend.model.presence.clear();
     for (const task of backend.model.state.task.values()) backend.model.status(task.id, { state: "failed" });

@@ -61,14 +61,14 @@ describe("export output", () => {
     }
   });
 
-  test("export turns the ports under expose into ports of the Kubernetes Service", async () => {
+  test("`export` turns the ports under expose into ports of the Kubernetes Service", async () => {
     const { stdout } = await run(folderWith(`${COMPOSE}    expose: [3000, "4000-4001/udp"]\n`), "--kubernetes");
     for (const name of ["tcp-80", "tcp-3000", "udp-4000", "udp-4001"]) expect(stdout).toContain(`- name: ${name}\n`);
   });
 });
 
 describe("rejected exports", () => {
-  test("export without a target format is rejected", async () => {
+  test("`export` without a target format is rejected", async () => {
     const { code, stdout, stderr } = await run(folderWith());
     expect({ code, stdout }).toEqual({ code: 2, stdout: "" });
     expect(stderr).toBe("davit: the format of the export is missing\n  hint: run davit export --kubernetes\n");
@@ -119,7 +119,7 @@ describe("exported files", () => {
     expect((await run(folder, "--kubernetes", "-o", "out/k8s")).code).toBe(0);
   });
 
-  test("export warns about an obsolete file from an earlier export and does not delete it", async () => {
+  test("`export` warns about an obsolete file from an earlier export and does not delete it", async () => {
     const folder = folderWith();
     await run(folder, "--kubernetes", "-o", "out");
     writeFileSync(join(folder, "out", "mine.yaml"), "kind: Secret\n");
@@ -141,7 +141,7 @@ describe("exported files", () => {
     expect(readdirSync(join(folder, "out"))).toEqual(["service-web.yaml"]);
   });
 
-  test("export reports an output directory that it cannot create", async () => {
+  test("`export` reports an output directory that it cannot create", async () => {
     const { code, stderr } = await run(folderWith(), "--kubernetes", "-o", "compose.yaml");
     expect(code).toBe(1);
     expect(stderr).toContain("davit: cannot write compose.yaml: ");

@@ -73,11 +73,11 @@ test("with an explicit --timeout, the CLI keeps waiting through any number of ta
 test.each([
   ["differ", crashes(["exit code 1", "exit code 1", "exit code 2", "exit code 1"])],
   ["belong to the version that is being replaced", crashes(EQUAL, { specVersion: 7 })],
-])("the CLI keeps waiting for a service after task failures that %s", async (_, steps) => {
+])("the CLI keeps waiting for a service despite repeated task failures (case: the failures %s)", async (_, steps) => {
   expect((await waitThrough(steps.map((web) => [web]))).error).toBeUndefined();
 });
 
-test("task failures count towards ending the CLI's wait only while no other service is starting", async () => {
+test("the CLI does not give up on a service's crashing tasks while another service is still starting normally", async () => {
   const errorBeside = async (other: ProgressView) =>
     (await waitThrough(crashes(EQUAL).map((web) => [web, other]))).error;
   expect(await errorBeside(serviceWith("db", { state: "running" }))).toBeUndefined();

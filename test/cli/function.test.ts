@@ -91,7 +91,7 @@ test.each([
   ["a missing file", { "b.ts": HELLO }, "a.ts does not exist"],
   ["a native addon", { "a.ts": `require("./b.node");\n${HELLO}`, "b.node": "x" }, "native addon b.node"],
   ["too much code", { "a.ts": HELLO.replace("héllo", "x".repeat(MAX_BUNDLE_BYTES)) }, "the maximum is 5 MiB"],
-])("function deploy reports %s before it contacts the coordinator", async (_, files, message) => {
+])("`function deploy` reports %s before it contacts the coordinator", async (_, files, message) => {
   const cli = new Harness({ cwd: project(files) });
   expect(await cli.run("function", "deploy", "a.ts", "--host", "a.test")).toBe(2);
   expect(cli.stderr).toContain(message);

@@ -114,7 +114,7 @@ test.each(["missing", "always"])(
   },
 );
 
-test("a registry that is down blocks no deployment, but --pull and image outdated fail", async () => {
+test("a registry that is down blocks no deployment, but --pull and `image outdated` fail", async () => {
   const { deploy, push, images, run, edit, backend } = await shop("pull_policy: always");
   push("a");
   await deploy();
@@ -150,27 +150,30 @@ test("a first deployment uses the image already on the nodes, and refers to it b
 test.each([
   ["adopts the digest that all its containers run", "a", twice("a")],
   ["stays without one if its containers run different images", "c", [TAG, TAG]],
-])("a service version without an image digest %s, and no task is replaced", async (_, digitOnN2, expected) => {
-  const { deploy, push, images, taskIds, edit, backend } = await shop();
-  await deploy();
-  const before = taskIds();
-  push("b");
-  expect((await deploy()).output).toContain("nothing to change");
-  backend.localImageOf = (node) => ({
-    isPresent: true,
-    volumes: [],
-    digest: digestOf(node === "n2" ? digitOnN2 : "a"),
-  });
-  const clock = new FakeClock();
-  const controller = new DigestAdoptionController(controllerContext(clock, backend.model), backend.hosts.calls);
-  controller.start();
-  await clock.advance(20_000);
-  await until(() => images()[0] === expected[0]);
-  controller.stop();
-  edit("deploy: {labels: [team=a]}");
-  await deploy();
-  expect([images(), taskIds()]).toEqual([expected, before]);
-});
+])(
+  "on a redeploy that replaces no task, a service version without an image digest %s",
+  async (_, digitOnN2, expected) => {
+    const { deploy, push, images, taskIds, edit, backend } = await shop();
+    await deploy();
+    const before = taskIds();
+    push("b");
+    expect((await deploy()).output).toContain("nothing to change");
+    backend.localImageOf = (node) => ({
+      isPresent: true,
+      volumes: [],
+      digest: digestOf(node === "n2" ? digitOnN2 : "a"),
+    });
+    const clock = new FakeClock();
+    const controller = new DigestAdoptionController(controllerContext(clock, backend.model), backend.hosts.calls);
+    controller.start();
+    await clock.advance(20_000);
+    await until(() => images()[0] === expected[0]);
+    controller.stop();
+    edit("deploy: {labels: [team=a]}");
+    await deploy();
+    expect([images(), taskIds()]).toEqual([expected, before]);
+  },
+);
 
 test("a deployment warns about each volume path that the image declares if the Compose file mounts nothing there", async () => {
   const { deploy, backend } = await shop("tmpfs: [/cache/]");

@@ -95,7 +95,7 @@ test("a token limited to one stack can push and remove only that stack's images,
   expect(await deployed("shop", "app:1")).toMatch(new RegExp(`^(?!${shared.reference})davit`));
 });
 
-test("when a service version still needs an image, removing the image drops only its name; unused images are deleted after their retention period", async () => {
+test("removing an image that a service version still needs drops only the image's name, and unused images are deleted after their retention period", async () => {
   const { push, run, deployed, backend, client } = await user();
   const used = await push(version("a"), "--name", "team/app");
   await deployed("shop", "team/app");
@@ -122,7 +122,7 @@ test("pushing a multi-platform image uploads the variant for the nodes' platform
   expect((await run(["image", "push", "app.tar"])).stderr).toContain("is for linux/arm64, unlike n1");
 });
 
-test("image push explains why an archive, name or path is invalid", async () => {
+test("`image push` explains why an archive, name or path is invalid", async () => {
   const { run, write } = await user();
   await write(classicFiles(undefined, [BASE]));
   const said = async (...argv: string[]) => (await run(["image", "push", ...argv])).stderr;

@@ -86,7 +86,7 @@ describe("ingress statistics", () => {
 });
 
 describe("the access log", () => {
-  test("ingress log merges the lines of all nodes by time and names unreachable nodes", async () => {
+  test("`ingress log` merges the lines of all nodes by time and names unreachable nodes", async () => {
     const { cli, backend } = await shop(true);
     backend.accessLinesOf = (node, service) => {
       if (node.startsWith("n3")) throw new Error("it is not reached");
@@ -103,7 +103,7 @@ describe("the access log", () => {
     expect(log.stderr).toBe("davit: n3: no log: it is not reached\n");
   });
 
-  test("ingress log explains how to enable access logs when no route of the service has them", async () => {
+  test("`ingress log` explains how to enable access logs when no route of the service has them", async () => {
     const { cli } = await shop(false);
     const log = cli();
     expect(await log.run("ingress", "log", "shop_web")).toBe(0);

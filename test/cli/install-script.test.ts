@@ -50,13 +50,16 @@ test.each([
   ["Linux", "x86_64", "davit-linux-x64"],
   ["Linux", "aarch64", "davit-linux-arm64"],
   ["Darwin", "arm64", "davit-darwin-arm64"],
-])("install.sh installs a working binary for %s %s", async (system, hardware, name) => {
-  const { root, dist, prefix, installed } = release();
-  const { code, stdout } = await install(dist, prefix, { path: fakeUname(root, system, hardware) });
-  expect(code).toBe(0);
-  expect(stdout).toContain(`installed ${installed} (${name})`);
-  expect(Bun.spawnSync([installed]).stdout.toString()).toBe(`${name}\n`);
-});
+])(
+  "install.sh installs a working binary for the operating system %s and the architecture %s",
+  async (system, hardware, name) => {
+    const { root, dist, prefix, installed } = release();
+    const { code, stdout } = await install(dist, prefix, { path: fakeUname(root, system, hardware) });
+    expect(code).toBe(0);
+    expect(stdout).toContain(`installed ${installed} (${name})`);
+    expect(Bun.spawnSync([installed]).stdout.toString()).toBe(`${name}\n`);
+  },
+);
 
 test("install.sh changes nothing on a second run, and replaces the binary when there is a newer one", async () => {
   const { root, dist, prefix, installed } = release();

@@ -35,7 +35,7 @@ test("a reinstallation keeps the previous coordinator options and changes only t
   });
 });
 
-test("systemd restarts the coordinator without limit, and the OOM killer picks containers first", () => {
+test("systemd restarts the coordinator without limit, and the OOM killer picks containers before the coordinator", () => {
   const [unitSection, serviceSection] = renderUnit("/usr/local/bin/davit").split("[Service]");
   expect(unitSection).toContain("StartLimitIntervalSec=0");
   expect(serviceSection).toMatch(/^Restart=always$[^]*^OOMScoreAdjust=-\d+$/m);

@@ -41,7 +41,7 @@ function endAll({ backend }: Serving, isFine: boolean): void {
 }
 
 describe("davit job", () => {
-  test("job ls shows schedules and dependencies, and explains how to define a job when there are none", async () => {
+  test("`job ls` shows schedules and dependencies, and explains how to define a job when there are none", async () => {
     const { cli } = await shop();
     expect(await cli.run("job", "ls")).toBe(0);
     expect(cli.stdout).toMatch(/shop_backup +0 3 \* \* \* \(Europe\/Berlin\) +idle +2026-01-06T02:00Z/);
@@ -56,7 +56,7 @@ describe("davit job", () => {
     );
   });
 
-  test("job run waits for the requested run, and its exit code shows whether the run succeeded", async () => {
+  test("`job run` waits for the requested run, and its exit code shows whether the run succeeded", async () => {
     const serving = await shop();
     const { cli, backend } = serving;
     for (const [isFine, code] of [
@@ -75,7 +75,7 @@ describe("davit job", () => {
     expect(cli.stdout).toMatch(/^RUN +STATE[^\n]*\n2 +failed +requested[^\n]*exit code 3\n1 +succeeded +requested/);
   });
 
-  test("job suspend and job resume confirm the change, and job history shows the next scheduled run", async () => {
+  test("`job suspend` and `job resume` confirm the change, and `job history` shows the next scheduled run", async () => {
     const { cli, backend } = await shop();
     await cli.run("job", "history", "shop_backup");
     await cli.run("job", "suspend", "shop_backup");

@@ -92,7 +92,7 @@ describe("davit node add", () => {
     expect(backend.model.state.node.size).toBe(2);
   });
 
-  test("node add on a terminal keeps the lines of finished steps and erases those of running steps", async () => {
+  test("`node add` on a terminal keeps the lines of finished steps and erases those of running steps", async () => {
     const { cli, add } = await createJoinFixture({ isTerminal: true });
     expect(await add("root@n1", "--name", "first")).toBe(0);
     expect(cli.screen).toContain("root@n1  engine: installing docker.io …");
@@ -107,7 +107,7 @@ describe("davit node add", () => {
     );
   });
 
-  test("node add continues with the other hosts when one fails, and lists all failures with their hints at the end", async () => {
+  test("`node add` continues with the other hosts when one fails, and lists all failures with their hints at the end", async () => {
     const { cli, add } = await createJoinFixture({}, ({ host }) =>
       host === "bad"
         ? new DavitError("preflight_failed", "join bad: 2 problems", {
@@ -153,7 +153,7 @@ describe("davit node add", () => {
     expect(cli.stderr).toContain("the host is already node n1, but that node is lost");
   });
 
-  test("node add does not contact a host that is already a ready node", async () => {
+  test("`node add` does not contact a host that is already a ready node", async () => {
     const { cli, add, backend, requests } = await createJoinFixture();
     backend.model.node("n1");
     expect(await add("root@10.0.0.11")).toBe(0);
@@ -161,7 +161,7 @@ describe("davit node add", () => {
     expect(cli.stderr).toContain("root@10.0.0.11  already joined as node n1: nothing to do\n");
   });
 
-  test("node add shows all new host keys in one table and prompts once, even if other hosts fail or are already known", async () => {
+  test("`node add` shows all new host keys in one table and prompts once, even if other hosts fail or are already known", async () => {
     const { cli, add, requests } = await createJoinFixture({ answers: ["y"], isTerminal: true }, (request) =>
       request.host === "off"
         ? new DavitError("ssh_failed", "cannot connect to root@off: the host cannot be reached")
@@ -199,7 +199,7 @@ describe("davit node add", () => {
     expect(hostKeyError(known, target, other)?.message).toContain("host key");
   });
 
-  test("node add prompts for the key of a new jump host first, then for the hosts behind it", async () => {
+  test("`node add` prompts for the key of a new jump host first, then for the hosts behind it", async () => {
     const { cli, add } = await createJoinFixture(
       { answers: ["y", "y"] },
       (request) => unknownHostKeyError(request, "hop") ?? unknownHostKeyError(request),
@@ -208,7 +208,7 @@ describe("davit node add", () => {
     expect(cli.asked.map((question) => question.match(/^\w+(?= +ssh-)/gm))).toEqual([["hop"], ["n1", "n2"]]);
   });
 
-  test("node add adds no host and prints one error line when the user declines the host keys", async () => {
+  test("`node add` adds no host and prints one error line when the user declines the host keys", async () => {
     const { cli, add, requests } = await createJoinFixture({ answers: ["no"] }, (request) =>
       unknownHostKeyError(request),
     );
@@ -239,7 +239,7 @@ describe("davit node add", () => {
     expect(cli.stderr).toBe("n1  agent: sent 10000 bytes …\nn1  agent: sent 21000 bytes …\n");
   });
 
-  test("node add suggests davit rebalance when that would move tasks, except with --json", async () => {
+  test("`node add` suggests davit rebalance when that would move tasks, except with --json", async () => {
     const { cli, add, backend, client } = await createJoinFixture();
     backend.model.node("n1");
     await deploy(client, stackOf("shop", [serviceOf("shop", "web", { replicas: 4 })]));
@@ -251,7 +251,7 @@ describe("davit node add", () => {
     expect(cli.stderr).not.toContain("rebalance");
   });
 
-  test("without a terminal, node add rejects an unknown host key unless --accept-host-key is given", async () => {
+  test("without a terminal, `node add` rejects an unknown host key unless --accept-host-key is given", async () => {
     const refuse = (request: JoinRequest) => (request.acceptNewHostKey ? undefined : unknownHostKeyError(request));
     const { cli, add } = await createJoinFixture({}, refuse);
     expect(await add("root@n1")).toBe(1);
@@ -259,7 +259,7 @@ describe("davit node add", () => {
     expect(await add("root@n1", "--accept-host-key")).toBe(0);
   });
 
-  test("node add prompts for the sudo password again after a wrong one, or reads it from standard input", async () => {
+  test("`node add` prompts for the sudo password again after a wrong one, or reads it from standard input", async () => {
     const check = ({ sudoPassword }: JoinRequest) =>
       sudoPassword === "right"
         ? undefined
@@ -283,7 +283,7 @@ describe("davit node add", () => {
     expect(await silent.add("admin@n1")).toBe(1);
   });
 
-  test("Ctrl-C stops node add, which then explains how to continue", async () => {
+  test("Ctrl-C stops `node add`, which then explains how to continue", async () => {
     const { cli, backend, add } = await createJoinFixture();
     backend.join = (_request, _onProgress, ...rest: readonly unknown[]) =>
       new Promise((_resolve, reject) => {
@@ -295,7 +295,7 @@ describe("davit node add", () => {
     expect(cli.stderr).toContain("run the same command again to continue");
   });
 
-  test("node add rejects invalid arguments before it contacts any host", async () => {
+  test("`node add` rejects invalid arguments before it contacts any host", async () => {
     const { cli, add, requests } = await createJoinFixture();
     expect(await add("root@n1", "root@n2", "--name", "one")).toBe(2);
     expect(await add("root@n1", "--label", "ssd")).toBe(2);
@@ -330,7 +330,7 @@ describe("SSH keys with a passphrase", () => {
   }
 
   test.each(["ed25519", "rsa", "ecdsa"])(
-    "node add prompts for the passphrase of an encrypted %s key and decrypts it",
+    "`node add` prompts for the passphrase of an encrypted %s key and decrypts it",
     async (type) => {
       const { publicKeyLine } = await import("../ssh/public-key.ts");
       const { path, publicKey } = await createEncryptedKey(type);
@@ -344,7 +344,7 @@ describe("SSH keys with a passphrase", () => {
     },
   );
 
-  test("node add names an encrypted key in its error when it cannot prompt for the passphrase", async () => {
+  test("`node add` names an encrypted key in its error when it cannot prompt for the passphrase", async () => {
     const { path } = await createEncryptedKey("ed25519");
     const { cli } = await createFixtureRequiringKey({});
     expect(await cli.run("node", "add", "--identity", path, "root@n1")).toBe(1);

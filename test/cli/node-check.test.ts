@@ -45,7 +45,7 @@ describe("node check", () => {
     expect(cli.stdout).toContain("  hint: lower the MTU");
   });
 
-  test("node check continues when one node is unreachable", async () => {
+  test("`node check` continues when one node is unreachable", async () => {
     const { cli, backend, asked } = await startThreeNodes();
     const measure = backend.measurePeer.bind(backend);
     backend.measurePeer = (id, peer, withStream) =>
@@ -59,7 +59,7 @@ describe("node check", () => {
     expect(asked).toEqual(["n2 n1"]);
   });
 
-  test("node check fails with a clear error without arguments, for an unknown node, and in a single-node cluster", async () => {
+  test("`node check` fails with a clear error without arguments, for an unknown node, and in a single-node cluster", async () => {
     const { cli } = await startThreeNodes();
     expect(await cli.run("node", "check")).toBe(2);
     expect(cli.stderr).toContain("davit node check --all");

@@ -61,7 +61,7 @@ test("while failover is suspended, no CLI list shows a task as healthy if its no
   }
 });
 
-test("node rm leaves no cleanup pending if the host has joined again as another node", async () => {
+test("`node rm` leaves no cleanup pending if the host has joined again as another node", async () => {
   const { backend, client } = await serve();
   const [oldId, newId] = [backend.model.node("n1"), backend.model.node("n1-2")];
   const { state } = backend.model;

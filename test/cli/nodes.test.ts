@@ -25,7 +25,7 @@ test("`node ls` lists hosts that are still joining, each with its current join s
   expect(cli.stdout.match(/10\.0\.0\.11/g)).toHaveLength(1);
 });
 
-test("node inspect shows the agent key as an object, and with --json as the string that the API returns", async () => {
+test("`node inspect` shows the agent key as an object, and with --json as the string that the API returns", async () => {
   const { client, backend } = await serve();
   const cli = new Harness({ client });
   const id = backend.model.node("n1");

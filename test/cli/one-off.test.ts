@@ -167,7 +167,7 @@ describe("davit run", () => {
     );
   });
 
-  test("old agents get no one-off container and no variables", async () => {
+  test("`davit run` avoids nodes with old agents, and both `run` and `exec -e` suggest `davit upgrade` when all agents are old", async () => {
     const { model, nodes, cli, plannedTask, client } = await shop();
     model.useOldAgent(nodes[0], 4);
     const stream = await client.runOneOff("shop_web", { tty: false }, "run");
@@ -226,7 +226,7 @@ describe("davit exec", () => {
   });
 });
 
-test("cp extracts a download under the target's name, and leaves nothing behind after a failure", async () => {
+test("`davit cp` saves a file from a container under the given target name, and leaves no local files after a failure", async () => {
   const { backend, cli, model } = await shop();
   for (const { id } of model.state.task.values()) model.status(id, { containerId: "c1" });
   const cwd = mkdtempSync(join(tmpdir(), "davit-cp-"));
@@ -261,7 +261,7 @@ test("port-forward passes a local connection on to the container until Ctrl-C", 
   expect(backend.entries.at(-1)).toMatchObject({ action: "task.connect", message: "connects to port 5432" });
 });
 
-test("run, cp and port-forward are refused to viewers and to tokens of another stack", async () => {
+test("`run`, `cp` and `port-forward` are refused to viewers and to tokens of another stack", async () => {
   const { cli, clientOf, oneOffs } = await shop();
   for (const client of [await clientOf("viewer"), await clientOf("deployer", "blog")]) {
     for (const line of ["run web sh", "cp web:/etc/passwd -", "port-forward db :5432"]) {

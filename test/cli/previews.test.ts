@@ -99,7 +99,7 @@ test("a preview stack's volumes are deleted when the preview expires, even if it
   expect(names()).toEqual(["media"]);
 });
 
-test("when another stack mounts a preview stack's volume, the volume is kept, even after that other stack is gone", async () => {
+test("a preview stack's volume is not deleted on expiry if another stack mounts the volume, nor later when that other stack is removed", async () => {
   const { cli, write, deploy, pass, names } = await project();
   await deploy("pr1", "--expires", "1h");
   write('services: {job: {image: web:v1, volumes: ["pr1_data:/d"]}}\nvolumes: {pr1_data: {external: true}}');
@@ -118,7 +118,7 @@ test("a preview stack is rejected if it has a volume with a fixed name, or if it
   expect(names()).toEqual([]);
 });
 
-test("a version records its commit and author, and a new commit alone makes no new version", async () => {
+test("a service version records its Git commit and author, and a new commit alone creates no new version", async () => {
   const { cli, client, folder, write, deploy } = await project("services: {web: {image: web:v1}}");
   const git = (...args: string[]) =>
     execFileSync("git", ["-c", "user.name=Test Author", "-c", "user.email=a@b.test", ...args], { cwd: folder })

@@ -173,13 +173,13 @@ describe("davit stop and start", () => {
     },
   );
 
-  test("a suspended job stays suspended after stop and start", async () => {
+  test("a suspended job stays suspended after `stop` and `start`", async () => {
     const { davit } = await project();
     for (const line of ["job suspend shop_report", "stop report", "start report"]) await davit(line);
     expect((await davit("job ls")).stdout).toContain("suspended");
   });
 
-  test("restart replaces the tasks of all services, and runs no job", async () => {
+  test("`restart` replaces the tasks of all services, and runs no job", async () => {
     const { davit, client } = await project();
     const before = (await client("GET /v1/tasks", { service: "shop_db" }))[0]?.id;
     expect(await davit("restart")).toMatchObject({ code: 0, stderr: expect.stringContaining("shop_report is a job") });
@@ -240,7 +240,7 @@ describe("davit deploy SERVICE", () => {
 });
 
 describe("davit stack rollback", () => {
-  test("a stack rollback reverts the services of the last deployment, and does so only once", async () => {
+  test("`stack rollback` reverts only the services of the last deployment, and a second rollback says that they are already rolled back", async () => {
     const { davit, versions } = await project();
     expect((await davit("stack rollback")).code).toBe(4);
     await davit("service update --image agent:v2 shop_agent");
@@ -252,7 +252,7 @@ describe("davit stack rollback", () => {
     expect((await davit("stack rollback")).stderr).toContain("already rolled back");
   });
 
-  test("rollout history marks the version that runs, not one that could not start", async () => {
+  test("`rollout history` marks the version that runs, not one that could not start", async () => {
     const { davit, cwd } = await project("services: { web: { image: web:v1 } }");
     const deploy = "{ update_config: { order: start-first }, placement: { constraints: [node.labels.zone==none] } }";
     writeFileSync(join(cwd, "compose.yaml"), `services: { web: { image: web:v2, deploy: ${deploy} } }`);
@@ -277,7 +277,7 @@ describe("habits from Docker Compose", () => {
     expect(await client("GET /v1/tasks", { service: "shop_db" })).not.toMatchObject([{ id: before?.id }]);
   });
 
-  test("deploy and the lists show where a service answers, and ps names stopped services", async () => {
+  test("`deploy`, `ps` and `service ls` show a service's published ports, and `ps` names the services that are stopped", async () => {
     const { davit } = await project(WEB);
     for (const line of ["ps", "service ls"]) expect((await davit(line)).stdout).toContain("127.0.0.1:8090→80 30000→81");
     expect((await davit("stop")).stderr).toMatch(/^shop_web: stopped$/m);
@@ -286,7 +286,7 @@ describe("habits from Docker Compose", () => {
     expect((await davit("deploy")).stderr).toContain("shop_web is published on every node: 127.0.0.1:8090→80");
   });
 
-  test("the progress of a restart tells the old task from the new one, and repeats nothing", async () => {
+  test("the progress output of `davit restart` reports only the new task as healthy, and repeats no line", async () => {
     const { davit } = await project("services: { db: { image: db:v1, volumes: [data:/data] } }\nvolumes: { data: {} }");
     const lines = (await davit("restart")).stderr.split("\n");
     expect(lines).toEqual([...new Set(lines)]);
@@ -295,7 +295,7 @@ describe("habits from Docker Compose", () => {
     ]);
   });
 
-  test("a service named on the command line is deployed whatever its profile, and a deployment that removes the service explains why", async () => {
+  test("a service named in `davit deploy` is deployed even if its profile is inactive, and a later plain deploy says why it removes the service", async () => {
     const { davit, running } = await project(
       "services: { web: { image: web:v1 }, db: { image: db:v1, profiles: [tools] } }",
     );
@@ -306,7 +306,7 @@ describe("habits from Docker Compose", () => {
     );
   });
 
-  test("a different project with the same name replaces a stack only after confirmation, and `davit down -v` spares that stack's data", async () => {
+  test("a different project with the same stack name asks before replacing the stack, and its `davit down -v` keeps the earlier project's volumes", async () => {
     const { davit, cwd, running, client } = await project();
     writeFileSync(
       join(cwd, "compose.yaml"),
@@ -324,7 +324,7 @@ describe("habits from Docker Compose", () => {
     expect(await client("GET /v1/volumes")).toMatchObject([{ name: "shop_data" }]);
   });
 
-  test("a service that has exited is shown as completed, and start runs it again", async () => {
+  test("a service that has exited is shown as completed, and `start` runs it again", async () => {
     const { davit, client, backend, running } = await project("services: { db: { image: db:v1, restart: 'no' } }");
     backend.run(20_000);
     for (const { id } of backend.model.state.task.values())
@@ -335,7 +335,7 @@ describe("habits from Docker Compose", () => {
     expect(await running()).toEqual({ shop_db: 1 });
   });
 
-  test("a first deployment ends as soon as a task fails and will never be restarted", async () => {
+  test("the CLI stops waiting for a first deployment as soon as a task fails and will never be restarted", async () => {
     const { davit, backend, client, cwd } = await project(WEB);
     writeFileSync(join(cwd, "compose.yaml"), "services: { once: { image: once:v1, restart: 'no' } }");
     backend.model.broken.add("once:v1");
@@ -373,7 +373,7 @@ describe("habits from Docker Compose", () => {
     expect(await versions()).toMatchObject({ shop_web: 1 });
   });
 
-  test("after two failed deployments, service rollback returns to the version that worked", async () => {
+  test("after two failed deployments, `service rollback` returns to the version that worked", async () => {
     const { davit, backend } = await project("services: { web: { image: 'web:${WEB:-v1}' } }");
     backend.run(20_000);
     for (const tag of ["bad", "worse"]) {
@@ -383,7 +383,7 @@ describe("habits from Docker Compose", () => {
     expect(await davit("service rollback web")).toMatchObject({ code: 0, stdout: "shop_web returns to version 1\n" });
   });
 
-  test("logs -f --tail shortens only the logs of tasks that had started before", async () => {
+  test("`logs -f --tail` limits the earlier lines of existing tasks, but shows all lines of tasks that start later", async () => {
     const { davit, backend, client } = await project(WEB);
     const tails: unknown[] = [];
     backend.logsOf = (_id, query) => (tails.push(query.get("tail")), { lines: [] });
@@ -399,7 +399,7 @@ describe("habits from Docker Compose", () => {
   });
 });
 
-test("job cancel ends the active run and stops its task", async () => {
+test("`job cancel` ends the active run and stops its task", async () => {
   const { davit, running } = await project(
     "services: { seed: { image: seed:v1, x-davit: { schedule: '0 0 1 1 *' } } }",
   );
@@ -411,7 +411,7 @@ test("job cancel ends the active run and stops its task", async () => {
   expect(await running()).toEqual({ shop_seed: 0 });
 });
 
-test("a cancelled run suggests a new run, and the rollback of a job warns about services that wait for it", async () => {
+test("a cancelled `job run` suggests starting a new run, and rolling back a job warns about services that wait for the job", async () => {
   const { davit, client, backend, cwd } = await project(
     "services: { seed: { image: 'seed:${TAG:-v1}', x-davit: { schedule: '0 0 1 1 *' } } }",
   );
@@ -426,7 +426,7 @@ test("a cancelled run suggests a new run, and the rollback of a job warns about 
   );
 });
 
-test("logs merges the services in the order of time, also after they were stopped", async () => {
+test("`davit logs` merges the lines of all services in time order, even after the services were stopped", async () => {
   const { davit, backend, client } = await project("services: { a: { image: a:v1 }, b: { image: b:v1 } }");
   const line = (second: number) =>
     ({ stream: "stdout", at: `2026-01-01T00:00:0${second}Z`, text: `line ${second}`, attempt: 1 }) as const;

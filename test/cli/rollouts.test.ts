@@ -41,7 +41,7 @@ describe("canary and blue-green rollouts", () => {
     expect(cli.stderr).toContain("shop_web: converged, 2 of 2 healthy");
   });
 
-  test("after a blue-green switch the CLI explains how to roll back, and rollout abort creates no new tasks", async () => {
+  test("after a blue-green switch the CLI explains how to roll back, and `rollout abort` creates no new tasks", async () => {
     const { backend, cli } = await deployWeb(GREEN);
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
     await until(() => cli.stderr.includes("shop_web: converging"));

@@ -31,7 +31,7 @@ async function trainOnGpus({ backend, client }: Pick<Serving, "backend" | "clien
 }
 
 describe("scheduling", () => {
-  test("service explain shows where the next task would run, and why each node rejects a waiting task", async () => {
+  test("`service explain` shows where the next task would run, and why each node rejects a waiting task", async () => {
     const { cli, backend, client } = await shop();
     backend.model.node("n2", { disk: "ssd" });
     expect(await cli.run("service", "explain", "shop_web")).toBe(0);
@@ -49,7 +49,7 @@ describe("scheduling", () => {
     expect(cli.stdout).toMatch(/^n2 +0 +is down$/m);
   });
 
-  test("service restart replaces the tasks one at a time and keeps the version", async () => {
+  test("`service restart` replaces the tasks one at a time and keeps the version", async () => {
     const { cli, backend, client } = await shop();
     const before = (await client("GET /v1/services/{ref}/tasks", { ref: "shop_web" })).map(({ id }) => id);
     expect(await cli.run("service", "restart", "shop_web", "--detach")).toBe(0);
@@ -65,7 +65,7 @@ describe("scheduling", () => {
     expect(backend.history.some(({ type }) => type === "service.restarted")).toBe(true);
   });
 
-  test("node drain --deadline names tasks that fit on no other node and keeps them running until the deadline", async () => {
+  test("`node drain --deadline` names tasks that fit on no other node and keeps them running until the deadline", async () => {
     const { backend, client, cli } = await shop({ passes: () => false });
     const done = cli.run("node", "drain", "n1", "--deadline", "30s");
     await until(() => cli.stderr.includes("3 tasks left"));
@@ -90,7 +90,7 @@ describe("scheduling", () => {
     ).rejects.toMatchObject({ code: "invalid_input" });
   });
 
-  test("node drain warns about services whose data is on the node, and asks for confirmation when it can prompt", async () => {
+  test("`node drain` warns about services whose data is on the node, and asks for confirmation when it can prompt", async () => {
     const { backend, client, cli } = await shop({ answers: ["no", "y"] });
     backend.model.node("n2");
     const warning =
@@ -122,7 +122,7 @@ describe("scheduling", () => {
     expect(cli.asked).toEqual(["Drain n1? [y/N] "]);
   });
 
-  test("node rm explains what happens to the node's data and asks for confirmation when it can prompt", async () => {
+  test("`node rm` explains what happens to the node's data and asks for confirmation when it can prompt", async () => {
     const { backend, client, cli } = await shop({ answers: ["no", undefined] });
     const question = "Remove n1 (10.0.0.11) from the cluster? [y/N] ";
     const advice = "  to move the data first: davit node drain n1 --move-volumes\nnothing was changed\n";
@@ -141,7 +141,7 @@ describe("scheduling", () => {
     expect(backend.model.state.node.size).toBe(0);
   });
 
-  test("service scale warns when several tasks would share one volume", async () => {
+  test("`service scale` warns when several tasks would share one volume", async () => {
     const { cli } = await shop();
     expect(await cli.run("service", "scale", "shop_web=3", "shop_store=3", "--detach")).toBe(0);
     expect(cli.stderr).toMatch(/^warning: shop_store: 3 tasks share volume shop_data, .*\n$/);

@@ -80,7 +80,7 @@ test("`stack config` lists a service's secret without running the command that p
 });
 
 describe("davit secret", () => {
-  test("davit secret creates, lists, inspects, replaces and removes a secret without printing its value", async () => {
+  test("`davit secret` creates, lists, inspects, replaces and removes a secret without printing its value", async () => {
     const { client } = await serve();
     const cwd = folderWith({ "token.txt": SECRET_VALUE });
     const cli = new Harness({ client, cwd, answers: [SECRET_VALUE], stdin: `${SECRET_VALUE} new` });
@@ -99,7 +99,7 @@ describe("davit secret", () => {
     expect(await client("GET /v1/secrets")).toEqual([]);
   });
 
-  test("secret create rejects an empty, missing or binary value, and a directory", async () => {
+  test("`secret create` rejects an empty, missing or binary value, and a directory", async () => {
     const { client } = await serve();
     const cwd = folderWith({ empty: "" });
     for (const [stdin, words, message] of [

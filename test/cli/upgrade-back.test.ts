@@ -70,7 +70,7 @@ test.each([
   ["is empty", "", true],
   ["is cut short", "\u007fELF", true],
 ])(
-  "when the previous davit binary %s, inspecting the installation determines whether that binary is broken",
+  "inspecting an installation reports the previous davit binary as broken unless it prints its version (case: the binary %s)",
   async (_, previous, isBroken) => {
     const host = new KilledHost([], { systemctl: '#!/bin/sh\necho "ExecStart={ path=$FOLDER/davit ; }"\n' });
     writeFileSync(join(host.folder, "davit"), OLD + "# new", { mode: 0o755 });

@@ -50,12 +50,15 @@ describe("davit upgrade", () => {
   test.each([
     ["davit.service", "0"],
     ["my-own.service", "10s"],
-  ])("after an upgrade, the start limit of the coordinator's unit %s is %s", async (unit, expected) => {
-    const machine = Object.assign(new CoordinatorMachine(), { unit, startLimitInterval: "10s" });
-    const { run, cli } = await createUpgradeFixture(machine, ["y"]);
-    expect(await run("--user", "admin"), cli.stderr).toBe(0);
-    expect(machine.startLimitInterval).toBe(expected);
-  });
+  ])(
+    "an upgrade removes the systemd start limit only from the coordinator unit that davit installed (unit: %s, resulting interval: %s)",
+    async (unit, expected) => {
+      const machine = Object.assign(new CoordinatorMachine(), { unit, startLimitInterval: "10s" });
+      const { run, cli } = await createUpgradeFixture(machine, ["y"]);
+      expect(await run("--user", "admin"), cli.stderr).toBe(0);
+      expect(machine.startLimitInterval).toBe(expected);
+    },
+  );
 
   test("davit upgrade replaces and restarts the coordinator, then upgrades the agents one by one, using the user's SSH login for old agents", async () => {
     const machine = new CoordinatorMachine();

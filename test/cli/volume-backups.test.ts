@@ -81,7 +81,7 @@ test("when a restore with --delete-previous fails, davit does not claim that the
   expect(cli.stdout).toContain("before you start the volume's services");
 });
 
-test("after a failed volume import has deleted the previous data, the empty volume is treated as new to its backup repository", async () => {
+test("after a failed volume import has deleted the previous data, the existing backup repository no longer counts as the empty volume's own", async () => {
   const { backend, client } = await shop();
   const [{ id } = expect.fail("no volume")] = backend.model.state.volume.values();
   backend.model.state.volumeBackup.set(id, { id, repository: "/mnt/nas", ownRepositories: ["/mnt/nas"] });
@@ -95,7 +95,7 @@ test("after a failed volume import has deleted the previous data, the empty volu
   expect(await ownedAfter(`the archive does not fit. ${PREVIOUS_DATA_DELETED}`)).toEqual([]);
 });
 
-test("volume snapshots lists backups, and volume restore asks for confirmation before it replaces data", async () => {
+test("`volume snapshots` lists backups, and `volume restore` asks for confirmation before it replaces data", async () => {
   const { backend, client } = await shop();
   const [volume] = backend.model.state.volume.values();
   const id = volume?.id ?? asId<"volume">("");
@@ -133,7 +133,7 @@ test("when one volume's backup repository cannot be read, `volume snapshots` nam
   expect(cli.stderr).toContain("cannot list the backups of a_data: unable to open config file");
 });
 
-test("a removed volume's backups are listed with sizes and restored under another name before its stack is deployed", async () => {
+test("a removed volume's backups can be listed with their sizes, and restored into a new volume before the new volume's stack is deployed", async () => {
   const { backend, client } = await shop();
   backend.snapshotsOf = (name) => (name === "old_data" ? [{ id: "1a2b3c4d", atMs: 0, bytes: 3 * 1_048_576 }] : []);
   const cli = new Harness({ client });
@@ -187,7 +187,7 @@ test.each([
   },
 );
 
-test("a deployment refuses backups of a bind volume, and hooks in a service that does not mount the volume", async () => {
+test("a deploy is rejected if it sets backups for a bind-backed volume, or backup hooks for a service that does not mount the volume", async () => {
   const { client } = await shop();
   const bind = { driverOpts: { type: "none", o: "bind", device: "/srv/big" } };
   await expect(deploy(client, shopWith({ repository: "/mnt" }, bind))).rejects.toThrow("it is backed by /srv/big");

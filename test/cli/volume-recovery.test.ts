@@ -92,7 +92,7 @@ test("`volume use` fails if no node is given, or if the node has no copy of the 
   expect(backend.model.state.volumePin.get(id)?.nodeIds).toEqual([N1]);
 });
 
-test("without a terminal, `volume promote` does not ask, and says what it does", async () => {
+test("without a terminal, `volume promote` promotes the volume replica without asking, and says that later writes exist only on the lost node", async () => {
   const { backend, client, id } = await serveShop();
   backend.model.state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: backend.model.nowMs });
   backend.model.lose(N1);
@@ -113,7 +113,7 @@ test("`node drain` and `node rm` list the volumes whose second copy is on the no
   }
 });
 
-test("a deployment warns if no second node can take a volume's copy", async () => {
+test("a deploy warns if no second node can hold a volume's replica", async () => {
   const { backend, client } = await serve();
   const stack = { ...SHOP, volumes: SHOP.volumes.map((volume) => ({ ...volume, copy: {} })) };
   backend.model.node("n1");
@@ -185,7 +185,7 @@ test("`volume prune` deletes the old copies of a volume that has no current data
   expect(cli.stdout.match(/may have writes that no other node has/g)).toHaveLength(1);
 });
 
-test("`volume prune` keeps the old copy of a volume whose data was deleted a moment ago, and warns if it is much larger", async () => {
+test("`volume prune` warns if a volume's outdated copy is much larger than the current data, and keeps the copy if the current data is gone", async () => {
   const { backend, client } = await serveShop();
   const cli = new Harness({ client, answers: ["n"] });
   backend.sizeOf = (node) => (node === "n1" ? 4_096 : 90_000);

@@ -19,7 +19,7 @@ function join({ model }: Serving["backend"], name: string): NodeId {
   return id;
 }
 
-test("volume inspect shows a volume's nodes and the services that mount it, and fails for an unknown volume", async () => {
+test("`volume inspect` shows a volume's nodes and the services that mount it, and fails for an unknown volume", async () => {
   const { backend, client } = await serve();
   backend.model.node("n1");
   await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));
@@ -62,7 +62,7 @@ test("`volume ls` shows a volume's size on each node, and `volume prune` deletes
   expect(cli.stdout).toContain("there is nothing to delete");
 });
 
-test("volume rm rejects a volume in use, and removes it with its data once its stack is gone", async () => {
+test("`volume rm` rejects a volume in use, and removes it with its data once its stack is gone", async () => {
   const { backend, client } = await serve();
   join(backend, "n1");
   await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));
@@ -135,7 +135,7 @@ test.each([
     () => Buffer.from("\u00FD7zXZ\0", "latin1"),
     "the input is not a tar archive: it is compressed with xz",
   ],
-])("volume import rejects %s and changes nothing", async (_, input, why) => {
+])("`volume import` rejects %s and changes nothing", async (_, input, why) => {
   const { backend, client } = await serveShop();
   const cli = new Harness({ client, stdin: input().toString("latin1") });
   expect(await cli.run("volume", "import", "shop_data", "--detach")).not.toBe(0);
@@ -148,7 +148,7 @@ test.each([
   [() => tarOf(""), ["--allow-empty"], "replacing 50 files with 0 files from the archive\n$"],
   [() => tarOf("mkdir data; touch data/a", "data"), [], "1 file .*\nwarning: all files .* in the folder data,"],
 ])(
-  "volume import prints the old and new file counts, and warns when all files are in one top-level folder: %#",
+  "`volume import` prints the old and new file counts, and warns when all files are in one top-level folder: %#",
   async (input, flags, said) => {
     const { client } = await serveShop();
     const cli = new Harness({ client, stdin: input().toString("latin1") });
@@ -441,7 +441,7 @@ test("`volume promote` refuses a volume replica whose data was deleted from its 
   expect(volumePin.get(id)?.nodeIds).toEqual(["n1"]);
 });
 
-test("`volume import --delete-previous` sends nothing unless the archive is a complete file, and tells the node its size", async () => {
+test("`volume import --delete-previous` uploads only a complete archive file, never a pipe, and tells the node how much space the data needs", async () => {
   const { backend, client } = await serveShop();
   const uploads: unknown[] = [];
   backend.receiveVolume = async (...[, , , deletePrevious]: unknown[]) => {

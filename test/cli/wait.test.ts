@@ -109,7 +109,7 @@ describe("waiting for a change", () => {
     expect(await done).toBe(0);
   });
 
-  test("node drain does not wait for a task that has completed", async () => {
+  test("`node drain` does not wait for a task that has completed", async () => {
     const { backend, client } = await serve();
     backend.model.node("n1");
     await deploy(client, stackOf("shop", [serviceOf("shop", "seed", { template: { restart: UNTIL_DONE } })]));
@@ -177,7 +177,7 @@ describe("waiting for a change", () => {
     expect((await client("GET /v1/services/{ref}", { ref: "shop_web" })).version).toBe(2);
   });
 
-  test("stack rm waits until the stack's services and tasks are gone", async () => {
+  test("`stack rm` waits until the stack's services and tasks are gone", async () => {
     const { backend, cli } = await deployWeb();
     const done = cli.run("stack", "rm", "shop");
     await until(() => cli.stderr.includes("removing"));
@@ -188,7 +188,7 @@ describe("waiting for a change", () => {
     expect([...backend.model.state.task.values()]).toEqual([]);
   });
 
-  test("stack rm --volumes waits for the deletion of data on connected nodes, and names the lost nodes that still have data", async () => {
+  test("`stack rm --volumes` waits for the deletion of data on connected nodes, and names the lost nodes that still have data", async () => {
     const { backend, cli, client } = await deployWeb();
     const [up, down] = [backend.model.node("up"), backend.model.node("down")];
     backend.model.lose(down);
@@ -208,7 +208,7 @@ describe("waiting for a change", () => {
     expect(cli.stderr).not.toContain("data on up");
   });
 
-  test("Ctrl-C while stack rm waits for data deletion ends the command and leaves the remaining stacks in place", async () => {
+  test("Ctrl-C while `stack rm` waits for data deletion ends the command and leaves the remaining stacks in place", async () => {
     const { backend, cli, client } = await deployWeb();
     await deploy(client, stackOf("blog", [serviceOf("blog", "web")]));
     const copies = [{ nodeId: backend.model.node("up"), wasUsed: true }] as const;

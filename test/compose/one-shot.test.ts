@@ -27,7 +27,7 @@ test.each([
   ["healthcheck: {test: curl localhost}", "is a server"],
   ["deploy: {replicas: 2}", "is a server"],
   ["x-davit: {schedule: '@daily'}", "is a job"],
-])("a service with %s gets no restart policy warning, because it %s", (key) => {
+])("a service gets no warning about a missing restart policy if it sets %s (reason: the service %s)", (key) => {
   expect(warnings(load(`${STORAGE}  other:\n    image: app\n    ${key}`))).toEqual([]);
 });
 

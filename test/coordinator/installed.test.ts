@@ -8,7 +8,7 @@ test.each([
   ["/root/.local/share/davit", false, false],
   ["/var/lib/davit-coordinator/", true, false],
 ])(
-  "`davit up` with the data directory %s warns about an installed coordinator only when needed (installed: %s, warns: %s)",
+  "`davit up` warns if a coordinator is installed with a different data directory (directory: %s, installed: %s, warns: %s)",
   (dataDir, isInstalled, warns) => {
     const warning = installedCoordinatorWarning(dataDir, () => isInstalled);
     expect(warning?.includes("systemctl start davit") ?? false).toBe(warns);

@@ -82,7 +82,7 @@ test("when a node refuses the coordinator, the reported problem warns that the n
   expect(problem?.remedy).toContain("published ports may fail or serve old versions");
 });
 
-test("when equally many nodes accept and refuse the coordinator, the first problem says it changes nothing and the accepting node must not be confirmed dead", () => {
+test("when equally many nodes accept and refuse the coordinator, the top problem says it is paused and warns against confirming an accepting node dead", () => {
   const accepting = nodeView("n1", { id: "accepting", presence: "silent" });
   const problems = problemsIn({
     nodes: [

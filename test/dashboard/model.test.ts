@@ -35,7 +35,7 @@ test("when the coordinator sends no list of problems, the dashboard treats the p
   expect(applyWatchState(reported, { revision: 2 }).problems).toEqual(new Map());
 });
 
-test("a route becomes an http or https link, unless it has a wildcard or could lead to another host", () => {
+test("the dashboard links to an ingress route over HTTP or HTTPS, unless the route has a wildcard or the link could lead to another host", () => {
   const urlOf = (host: string, path = "/", tls = "auto"): string | undefined => routeUrl({ host, path, tls });
   expect(urlOf("shop.example.com", "/api")).toBe("https://shop.example.com/api");
   expect(urlOf("shop.test", "/", "off")).toBe("http://shop.test/");
@@ -44,7 +44,7 @@ test("a route becomes an http or https link, unless it has a wildcard or could l
   expect(urlOf("shop.test", "@other.test")).toBeUndefined();
 });
 
-test("the dashboard does not take the result of an earlier backup for that of the operation that it waits for", () => {
+test("the dashboard does not mistake an earlier backup's result for the result of the operation that it is waiting for", () => {
   const volume = { id: "v", name: "data", driver: "local", external: false, nodes: [], index: 1 };
   const subject = { kind: "volume", id: "v", name: "data" } as const;
   const events = [

@@ -37,7 +37,7 @@ function sendMessage({ origin, cookie, key }: Login, message: unknown): Promise<
   });
 }
 
-test("a dashboard login link works only once, and davit dashboard then prints a new one", async () => {
+test("a dashboard login link works only once, and `davit dashboard` then prints a new one", async () => {
   const { link } = await runDashboard(await serve());
   const first = link();
   expect((await logIn(`${first}0`)).answer.status).toBe(401);
@@ -78,7 +78,7 @@ test("the dashboard does not forward requests for the recovery key or backups, a
   ).toMatchObject({ failure: { code: "not_found" } });
 });
 
-test("a dashboard session has only the role of the token that davit dashboard was started with", async () => {
+test("a dashboard session has only the role of the token that `davit dashboard` was started with", async () => {
   const login = await logIn((await runDashboard({ client: await (await serve()).clientOf("viewer") })).link());
   const calls = [
     { kind: "ask", route: "POST /v1/services/{ref}/restart", input: { ref: "web" } },

@@ -19,7 +19,7 @@ function linesOf(spec: ServiceSpec): readonly string[] {
   return serviceSettings(spec).map(({ key, value }) => `${key}: ${value}`);
 }
 
-test("the settings of a service have the keys and units of its Compose file", () => {
+test("the dashboard shows a service's settings with the keys and units of a Compose file", () => {
   const spec = specOf(`
     image: web:v1
     command: [serve, a b]
@@ -63,13 +63,13 @@ test("the settings of a service have the keys and units of its Compose file", ()
   `);
 });
 
-test("a function's settings name its file and its timeout, and no image", () => {
+test("the dashboard shows a function's file and timeout in its settings, but no image", () => {
   const lines = linesOf(specOf("{ x-davit: { function: { file: ./hello.ts, timeout: 5s } } }"));
   expect(lines).toEqual(expect.arrayContaining(["x-davit.function.file: hello.ts", "x-davit.function.timeout: 5s"]));
   expect(lines.join("\n")).not.toMatch(/^image|^environment|parts/m);
 });
 
-test("each setting of a service with all fields has a key that Compose files can have", () => {
+test("the dashboard shows every setting of a fully configured service under a valid Compose key", () => {
   const isKnown = (key: string): boolean => {
     let path = "services.*";
     for (const part of key.split(".")) {
@@ -89,7 +89,7 @@ test("each setting of a service with all fields has a key that Compose files can
   ]);
 });
 
-test("the settings show no value of a variable or a request header, and no password hash", () => {
+test("the dashboard's service settings hide password hashes and the values of environment variables and request headers", () => {
   const spec = specOf(`
     image: web:v1
     environment: { A: hunter2 }
@@ -100,7 +100,7 @@ test("the settings show no value of a variable or a request header, and no passw
   expect(linesOf(spec).join("\n")).not.toContain("hunter2");
 });
 
-test("the differences of two versions list removed and added settings, and changes of content that is not shown", () => {
+test("the dashboard's comparison of two service versions lists removed, added and changed settings, even those whose content is hidden", () => {
   const mount = 'volumes: ["./nginx.conf:/etc/nginx.conf:ro"]';
   const before = specOf(`{ image: "web:v1", environment: { A: a, C: c }, ${mount} }`);
   const after = specOf(`{ image: "web:v2", environment: { B: b, C: d }, ${mount}, scale: 3 }`, { "nginx.conf": "b" });

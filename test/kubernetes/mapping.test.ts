@@ -114,10 +114,13 @@ describe("schedules", () => {
     ["1-7/2", "1,3,5,0"],
     ["SUN", "SUN"],
     ["SUN-TUE", "SUN-TUE"],
-  ])("the weekdays %s are exported as %s, because Kubernetes knows Sunday only as 0", (weekdays, expected) => {
-    const { manifests } = scheduled(`0 3 * * ${weekdays}`);
-    expect(findManifest(manifests, "CronJob backup")["spec"]).toMatchObject({ schedule: `0 3 * * ${expected}` });
-  });
+  ])(
+    "the cron weekday field %s is exported as %s, because Kubernetes accepts only 0, not 7, as the number for Sunday",
+    (weekdays, expected) => {
+      const { manifests } = scheduled(`0 3 * * ${weekdays}`);
+      expect(findManifest(manifests, "CronJob backup")["spec"]).toMatchObject({ schedule: `0 3 * * ${expected}` });
+    },
+  );
 
   test.each([
     ["europe/berlin", { timeZone: "Europe/Berlin" }],

@@ -57,7 +57,7 @@ describe("the binary in a project folder", () => {
   /** Clears the test runner's own settings, so that only the folder's files could affect davit. */
   const env = { DAVIT_HOST: undefined, DAVIT_LOG: undefined, NODE_ENV: undefined };
 
-  test("stack config reads Compose variables literally from .env, and ignores other env files and the project's scripts", async () => {
+  test("`stack config` reads Compose variables literally from .env, and ignores other env files and the project's scripts", async () => {
     const result = await runCommand([BINARY, "stack", "config", "--json"], { cwd: folder, env });
     expect(result.stderr).toBe("");
     expect(existsSync(ran)).toBe(false);
@@ -66,12 +66,12 @@ describe("the binary in a project folder", () => {
     expect(result.stdout).toContain("example/app:staging");
   });
 
-  test("stack config reads the file of --env-file instead of .env", async () => {
+  test("`stack config` reads the file of --env-file instead of .env", async () => {
     const argv = [BINARY, "stack", "config", "--env-file", "release.env"] as const;
     expect((await runCommand(argv, { cwd: folder, env })).stdout).toContain("example/app:release");
   });
 
-  test("stack config bundles a function without running the preload, plugins and macros of bunfig.toml", async () => {
+  test("`stack config` bundles a function without running the preload, plugins and macros of bunfig.toml", async () => {
     const result = await runCommand([BINARY, "stack", "config"], { cwd: join(folder, "hello"), env });
     expect(result).toMatchObject({ exitCode: 0, stderr: "" });
     expect(existsSync(ran)).toBe(false);

@@ -191,7 +191,7 @@ test("a function's scheduled handler runs once per scheduled time, even if the f
   expect(await cluster.coordinator.json(["job", "ls"])).toEqual([]);
 });
 
-test("function dev reloads when a file changes, keeps running after an error, and exits on Ctrl-C", async () => {
+test("`function dev` reloads when a file changes, keeps running after an error, and exits on Ctrl-C", async () => {
   writeFileSync(join(cwd, "local.ts"), handlerSource("env.WORD"));
   const child = spawn(BINARY, ["function", "dev", "local.ts", "--port", "0", "-e", "WORD=one"], { cwd });
   onTestFinished(() => void child.kill("SIGKILL"));

@@ -228,7 +228,7 @@ test("a deploy with invalid schedules and circular job dependencies reports ever
   await stack.mustDeploy({ one: script("true") });
 });
 
-test("davit run pipes data into a service's volume, cp reads it, and a killed davit run leaves no container", async () => {
+test("`davit run` pipes data into a service's volume, `cp` reads it, and a killed `davit run` leaves no container", async () => {
   const { coordinator } = cluster;
   await use("console").mustDeploy(
     { db: { image: stack.image("v1"), stop_grace_period: "1s", volumes: ["data:/data"] } },

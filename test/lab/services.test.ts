@@ -116,7 +116,7 @@ describe("everyday changes", () => {
     await shop.remove();
   });
 
-  test("service logs shows all replicas, and service exec passes on stdin, output and the exit code", async () => {
+  test("`service logs` shows all replicas, and `service exec` passes on stdin, output and the exit code", async () => {
     const shop = stack("logs");
     await shop.mustDeploy({ web: { image: shop.image("v1"), deploy: { replicas: 3 } } });
     const logs = await cluster.coordinator.must(["service", "logs", "logs_web"]);
@@ -267,7 +267,7 @@ describe("service failures", () => {
     await shop.remove();
   });
 
-  test("a deploy is refused if one host uses the published port, even on loopback, and a port published on 127.0.0.1 is closed from outside", async () => {
+  test("a deploy is refused if a host already uses the published port, even on loopback, and a port published on 127.0.0.1 is unreachable from outside", async () => {
     const shop = stack("local");
     const listen = `my $s = IO::Socket::INET->new(LocalAddr => "127.0.0.1", LocalPort => 5432, Listen => 1) or die; sleep 600`;
     await lab.on("n2", `systemd-run --unit=squatter --quiet perl -MIO::Socket::INET -e '${listen}'`);

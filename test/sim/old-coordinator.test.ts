@@ -103,7 +103,7 @@ test("a coordinator can restart while one node rejects it, as long as most nodes
   expect(readyNodes(cluster, cluster.machine)).toEqual(["n2", "n3"]);
 });
 
-test("a coordinator exits if its only node refuses it", () => {
+test("a coordinator exits if the cluster's only node refuses the coordinator", () => {
   const { cluster, old } = split(1);
   expect(cluster.machine.refused).toContain("1 of 1 nodes (n1)");
   expect(readyNodes(cluster, old)).toEqual(["n1"]);
@@ -133,7 +133,7 @@ test("when two coordinators are each accepted by one node, confirming one of tho
   expect(deployEverywhere(cluster)).toEqual(["n2"]);
 });
 
-test("while the node with the deciding vote is off, an old coordinator changes nothing, and it exits once that node rejects it", () => {
+test("an outdated coordinator changes nothing while the node that would break a tie is off, and exits once that node rejects the coordinator", () => {
   const { cluster, old } = split(3, ({ nodes }) => nodes[2]?.powerOff());
   expect(old.refused).toBeUndefined();
   expect(deployEverywhere(cluster, old)).toEqual([]);

@@ -80,11 +80,14 @@ test("uploading the agent binary reports progress and speed, and neither compres
 test.each([
   ["with another content", { ...binary, sha256: "0".repeat(64) }, "the hash differs"],
   ["cut in the middle", { ...binary, gz: binary.gz.subarray(0, 20) }, "unexpected end of file"],
-])("uploading the agent binary %s fails and changes nothing on the host", async (_, broken, reason) => {
-  const { host, path, names, read } = hostWithOld();
-  await expect(uploadBinary(host.shell, path, broken)).rejects.toThrow(reason);
-  expect([read("davit"), names()]).toEqual([OLD, ["davit"]]);
-});
+])(
+  "uploading a damaged agent binary fails and changes nothing on the host (case: a binary %s)",
+  async (_, broken, reason) => {
+    const { host, path, names, read } = hostWithOld();
+    await expect(uploadBinary(host.shell, path, broken)).rejects.toThrow(reason);
+    expect([read("davit"), names()]).toEqual([OLD, ["davit"]]);
+  },
+);
 
 test("when the uploaded agent binary crashes with an illegal instruction, the error's hint points to the host's processor", async () => {
   const text = "#!/bin/sh\nkill -ILL $$\n";

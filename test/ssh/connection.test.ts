@@ -219,7 +219,7 @@ test("a stream to a remote Unix socket uses SSH forwarding when sshd allows it",
   rmSync(dir, { recursive: true });
 });
 
-test("a stream to the agent's socket falls back to davit agent dial when sshd forbids forwarding", async () => {
+test("a stream to the agent's socket falls back to `davit agent dial` when sshd forbids forwarding", async () => {
   const host = await startFakeHost({
     authorized: [key.publicKey],
     allowsSocketForwarding: false,

@@ -26,6 +26,9 @@ test.each([
     true,
     { host: "localhost" },
   ],
-])("a host that joins as localhost gets %s", async (_, sections, answers, expected) => {
-  expect((await chooseOwnAddress("localhost", factsOf(sections), async () => answers)).value).toEqual(expected);
-});
+])(
+  "davit chooses the node address of a host that joins as localhost (case: the host gets %s)",
+  async (_, sections, answers, expected) => {
+    expect((await chooseOwnAddress("localhost", factsOf(sections), async () => answers)).value).toEqual(expected);
+  },
+);

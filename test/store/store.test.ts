@@ -324,7 +324,7 @@ describe("migrations", () => {
     expect(undo).toThrow("cannot convert the database to schema");
   });
 
-  test("the database copy saved before a migration overwrites a partial earlier copy, and records later coordinator epochs so that nodes accept it after a restore", async () => {
+  test("a pre-migration database copy replaces a partial earlier copy, and records later coordinator epochs so that nodes accept a restore from it", async () => {
     const dir = newDir();
     const path = join(dir, "davit.db");
     const store = await open(dir);

@@ -423,7 +423,7 @@ describe("the forward chain of the host's own firewall", () => {
     ["drop", ["ip saddr 10.0.0.0/8 accept"], false],
     ["drop", ["counter packets 0 bytes 0 jump DOCKER-USER"], false],
   ])(
-    "a host firewall chain's policy and rules decide whether davit reports the chain (policy: %s, rules: %j, reported: %s)",
+    "davit reports a host firewall chain only if the chain drops forwarded container traffic (policy: %s, rules: %j, reported: %s)",
     async (policy, rules, isReported) => {
       host.forwardChain = chain(policy, ...rules);
       await part.apply(viewOf([]));

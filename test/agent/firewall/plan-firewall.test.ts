@@ -66,7 +66,7 @@ describe("service chains", () => {
     ["was withdrawn", { standing: "out" }],
     ["has no weight", { weight: 0 }],
   ] as const)(
-    "a service does not route to an endpoint that %s, but the endpoint stays a member of its networks",
+    "a service does not route to an unavailable endpoint, which still stays a member of its networks (case: the endpoint %s)",
     (_, changes) => {
       const view = viewOf([service(1, "web", [endpoint("10.210.1.10"), endpoint("10.210.2.10", changes)])]);
       expect(chain(view, "service.shop_web.s1")?.at(-1)).toBe("dnat to 10.210.1.10");

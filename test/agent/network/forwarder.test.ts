@@ -46,7 +46,7 @@ test.each([
   ["the first one's refusal is told when nobody knows", REFUSED, SERVFAIL, REFUSED],
   ["that there is no such name is an answer", NXDOMAIN, NO_ERROR, NXDOMAIN],
 ])(
-  "the DNS forwarder chooses between the responses of two upstream servers (case: %s)",
+  "the DNS forwarder asks the second upstream server only if the first one fails or refuses (case: %s)",
   async (_, first, second, expected) => {
     const port = await serve("127.0.0.2", first);
     await serve("127.0.0.3", second, port);

@@ -47,6 +47,6 @@ test("the host's name servers are read in order, without duplicates and without 
   expect(parseNameservers(text, new Set(["10.210.1.1"]))).toEqual(["127.0.0.53", "2001:db8::1"]);
 });
 
-test("a link-local name server keeps its interface name", () => {
+test("parsing resolv.conf keeps the interface name that follows the address of a link-local name server", () => {
   expect(parseNameservers("nameserver fe80::1%eth0\n", new Set())).toEqual(["fe80::1%eth0"]);
 });

@@ -19,7 +19,7 @@ test.each([
   ["that does not end", "echo begun; exec sleep 10"],
   ["that has ended, and whose child keeps its output", "echo begun; sleep 10 & exit 0"],
   ["that does not end, and whose child keeps its output", "sleep 10 & echo begun; wait"],
-])("a host program %s times out with exit code 124", async (_, script) => {
+])("a host program times out with exit code 124 (case: a program %s)", async (_, script) => {
   const end = await runOnHost(["sh", "-c", script], { timeoutMs: 1_000 });
   expect(end).toEqual({ exitCode: 124, stdout: "begun\n", stderr: "timed out after 1 s" });
 });

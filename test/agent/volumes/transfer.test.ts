@@ -208,7 +208,7 @@ describe("a move is refused", () => {
     ["900k", "no_space_for_both"],
     ["1k", "no_space"],
   ])(
-    "a volume move is refused if the target node has no space and holds an old copy of %s (error kind: %s)",
+    "a volume move to a full node is refused, and the error shows whether deleting the old copy there would help (copy size: %s, error kind: %s)",
     async (size, kind) => {
       mountDisk(to, "size=1m");
       to.sh(
@@ -275,7 +275,7 @@ test.each([
   ['rsync: [sender] read errors mapping "/data/a": No data available (61)', true],
   ["tar: ./a: file changed as we read it", true],
 ])(
-  "davit decides whether a message from copying a volume is harmless while services are running (message: %s, harmless: %s)",
+  "only certain errors from copying a volume are tolerated while its services are running (message: %s, tolerated: %s)",
   (line, expected) => {
     expect([isHarmless(line, false), isHarmless(line, true)]).toEqual([expected, false]);
   },
@@ -360,7 +360,7 @@ test.each([
   ["that folder", "$(stat -c %i _data)", "accepted"],
   ["another folder, as on a clone", "1", "a volume data exists on the target node"],
 ])(
-  "davit checks whether a volume may move to a node that already has data and a history of %s",
+  "a volume may move onto existing data only if the history file on the target node describes that data's folder (file describes: %s)",
   async (_, inode, expected) => {
     const file = { clusterId: "c", inode: "%s", legacyTransfer: "", history: { lineage: { supersedes: [] } } };
     to.sh(

@@ -64,7 +64,7 @@ test("a volume replica can overwrite only an earlier replica of the same data", 
   expect(node.writesOf("data.replaced-op")).toEqual(["a", "b"]);
 });
 
-test("a node keeps at most five earlier replicas of a volume that shrinks again and again, unless one is much larger", async () => {
+test("a node keeps at most five earlier replicas of a volume that shrinks repeatedly, but still keeps a further replica that is much larger", async () => {
   const node = newNode();
   for (let turn = 0; turn < 9; turn++) await copy(node, [`small ${turn}`]);
   expect(node.entries.size).toBe(1 + 5);
@@ -79,22 +79,25 @@ test.each([
   ["all files are deleted, and a larger one is written", "rm *; seq 9000 > other", true],
   ["all files are created again", "for f in *; do cp $f new; touch -d 2001-01-01 new; mv new $f; done", true],
   ["a file grows, and some are deleted", "seq 2000 > log; rm f1*", false],
-])("on a real disk, a node decides whether it keeps the earlier replica when %s", async (_, change, isKept) => {
-  const node = new LocalNode("n1");
-  onTestFinished(() => node.remove());
-  const input = { volumes: node.volumes, disk: createVolumeDisk(), clock: { nowMs: () => 1 }, newId: () => "id" };
-  const store = new VolumeStore({ ...input, clusterId: "c" });
-  const request = { ...IMPORT, content: { kind: "copy", source: SOURCE, copiedAtMs: 5 } } as const;
-  const stage = "mkdir -p volumes/staging/_data; cd volumes/staging/_data";
-  const contentsOf = (name: string): string => node.sh(`cd volumes/${name}/_data; stat -c '%n %h %Y' *; cat *`);
-  node.sh(`${stage}; seq 1000 > log; for n in $(seq 30); do echo $n > f$n; done; ln f30 link`);
-  await store.activate(request);
-  const before = contentsOf("data");
-  node.sh(`${stage}; cp -al ../../data/_data/. .; cp -p log new; mv new log; ${change}`);
-  expect(await store.activate(request)).toEqual(isKept ? { keptAs: "data.replaced-op" } : {});
-  node.sh("for f in volumes/data/_data/*; do echo later >> $f; done");
-  if (isKept) expect(contentsOf("data.replaced-op")).toBe(before);
-});
+])(
+  "a node keeps a volume's earlier replica only if a sync would lose much of its data (change on a real disk: %s)",
+  async (_, change, isKept) => {
+    const node = new LocalNode("n1");
+    onTestFinished(() => node.remove());
+    const input = { volumes: node.volumes, disk: createVolumeDisk(), clock: { nowMs: () => 1 }, newId: () => "id" };
+    const store = new VolumeStore({ ...input, clusterId: "c" });
+    const request = { ...IMPORT, content: { kind: "copy", source: SOURCE, copiedAtMs: 5 } } as const;
+    const stage = "mkdir -p volumes/staging/_data; cd volumes/staging/_data";
+    const contentsOf = (name: string): string => node.sh(`cd volumes/${name}/_data; stat -c '%n %h %Y' *; cat *`);
+    node.sh(`${stage}; seq 1000 > log; for n in $(seq 30); do echo $n > f$n; done; ln f30 link`);
+    await store.activate(request);
+    const before = contentsOf("data");
+    node.sh(`${stage}; cp -al ../../data/_data/. .; cp -p log new; mv new log; ${change}`);
+    expect(await store.activate(request)).toEqual(isKept ? { keptAs: "data.replaced-op" } : {});
+    node.sh("for f in volumes/data/_data/*; do echo later >> $f; done");
+    if (isKept) expect(contentsOf("data.replaced-op")).toBe(before);
+  },
+);
 
 test("syncing an empty volume does not delete a replica that still contains data", async () => {
   const node = newNode();
@@ -116,7 +119,7 @@ test("a node refuses to overwrite a volume that has newer data, is in use, or wa
   await expect(newNode().store.activate(IMPORT)).rejects.toThrow("not there any more");
 });
 
-test("a task starts on a volume replica or on stale volume data only after a new decision to use that data", async () => {
+test("a task starts on a volume replica or on outdated volume data only after the coordinator has newly selected that data", async () => {
   const node = newNode();
   await copy(node, ["a"]);
   await expect(admit(node, FIRST)).rejects.toThrow("only a second copy");
@@ -131,7 +134,7 @@ test("a task starts on a volume replica or on stale volume data only after a new
   expect((await node.store.list())[0]?.history).toMatchObject({ role: "primary", usedAtMs: 1_000 });
 });
 
-test("a task may mount a volume's replaced data by the name under which that data is kept", async () => {
+test("a task can mount the data that a volume import replaced, under the name of the volume that keeps that data", async () => {
   const node = newNode();
   node.put("data", ["old"]);
   node.put("staging", ["new"]);
@@ -139,7 +142,7 @@ test("a task may mount a volume's replaced data by the name under which that dat
   await expect(admit(node, undefined, "data.replaced-op")).resolves.toBeUndefined();
 });
 
-test("a volume's history is ignored if it is damaged, or if davit 0.2.0 has replaced the data that it describes", async () => {
+test("a node ignores a volume's history file if the file is damaged, or if davit 0.2.0 has since replaced the volume's data", async () => {
   const changes = [
     (node: VolumeNode) => node.put("data", ["swapped"]),
     (node: VolumeNode) => node.entries.get("data")?.files.set("davit-transfer", "t1"),

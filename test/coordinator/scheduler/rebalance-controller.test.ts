@@ -162,7 +162,7 @@ describe("a service whose tasks are all on one node", () => {
     }
   });
 
-  test("a service is not automatically rebalanced if it must run next to a service that has data on their node", async () => {
+  test("a service is not automatically rebalanced if it must run next to another service that keeps its data on that node", async () => {
     const story = new Scenario();
     const data = placing({ with: "web" });
     const mounts = [{ kind: "volume", volume: "cache", target: "/data", readOnly: false }] as never;

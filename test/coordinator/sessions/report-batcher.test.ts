@@ -35,7 +35,7 @@ test.each([
   ["a report whose group of changes is refused", new DavitError("out_of_sequence", "changed in between"), BATCH_MS],
   ["a report that fails on a full disk", new DiskFullError("the disk is full"), 1_000],
 ])(
-  "the coordinator retries %s in its next commit, unless the agent has sent a newer task status",
+  "the coordinator retries saving a task status report in its next commit, unless the agent has sent a newer status (case: %s)",
   async (_title, refusal, retryMs) => {
     const [task, other] = [asId<"task">("t1"), asId<"task">("t2")];
     const node = asId<"node">("n1");

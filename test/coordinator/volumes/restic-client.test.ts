@@ -87,21 +87,24 @@ test.each([
 test.each([
   ["new", place],
   ["old", oldPlace],
-])("on %s agents, a backup succeeds even if files are deleted or replaced while it runs", async (_, target) => {
-  // The loop waits for the next tick of the kernel's clock.
-  host.sh(`echo 'touch -d "0.02 seconds" old; until [ top -nt old ]; do rm top; touch top; done' > during-backup`);
-  await backUp(
-    [
-      { error: { Op: "lstat", Path: "_data/gone", Err: 2 }, item: "/v/_data/gone" },
-      { error: { message: "lstat _data/gone: no such file or directory" }, item: "/v/_data/gone" },
-      { error: {}, item: "_data/gone\nfor good" },
-      { error: {}, item: "_data/a/file/gone" },
-      { error: {}, item: "_data/top" },
-    ],
-    target,
-  );
-  expect(hasForgotten()).toBe(true);
-});
+])(
+  "a volume backup on a node with the %s agent version succeeds even if files are deleted or replaced during the backup",
+  async (_, target) => {
+    // The loop waits for the next tick of the kernel's clock.
+    host.sh(`echo 'touch -d "0.02 seconds" old; until [ top -nt old ]; do rm top; touch top; done' > during-backup`);
+    await backUp(
+      [
+        { error: { Op: "lstat", Path: "_data/gone", Err: 2 }, item: "/v/_data/gone" },
+        { error: { message: "lstat _data/gone: no such file or directory" }, item: "/v/_data/gone" },
+        { error: {}, item: "_data/gone\nfor good" },
+        { error: {}, item: "_data/a/file/gone" },
+        { error: {}, item: "_data/top" },
+      ],
+      target,
+    );
+    expect(hasForgotten()).toBe(true);
+  },
+);
 
 test("a backup that is much smaller than the last one removes no old backup", async () => {
   await restic.backUp(place, { ...OPTIONS, minBytesForRetention: 100 });
@@ -132,7 +135,7 @@ test("the snapshot of a failed backup is listed as incomplete, and can be restor
   expect([await restored("latest"), await restored("00000002")]).toEqual(["1", "2"]);
 });
 
-test("when a repository lock prevents marking a failed backup as incomplete, that backup is not restored, and is marked before old backups are removed", async () => {
+test("a failed backup that a repository lock keeps from being marked incomplete is not restored, and gets the mark before old backups are removed", async () => {
   const { snapshot: lastGood } = await backUp();
   host.sh(`touch locked; rm forgot; echo 2 > ${DATA}/top`);
   await expect(backUp([{ error: { Err: 5 }, item: "_data/top" }])).rejects.toThrow("could not be marked");
@@ -212,14 +215,17 @@ test("verifying a backup also compares files whose names are not UTF-8", async (
 test.each([
   ["new", place],
   ["old", oldPlace],
-])("on %s agents, backups of a volume that has become empty do not displace its earlier backups", async (_, target) => {
-  await backUp([], target);
-  host.sh(`rm -r forgot ${DATA}/*; touch ${DATA}/lock`);
-  await expect(backUp([], target)).rejects.toThrow(/the volume is empty.*--force/);
-  expect([await restic.restore(place, "data", "latest"), hasForgotten()]).toEqual(["00000000", false]);
-  await restic.backUp(target, { ...OPTIONS, refuseIfEmpty: false });
-  expect(hasForgotten()).toBe(true);
-});
+])(
+  "on a node with the %s agent version, backups of a volume that has become empty do not displace the volume's earlier backups",
+  async (_, target) => {
+    await backUp([], target);
+    host.sh(`rm -r forgot ${DATA}/*; touch ${DATA}/lock`);
+    await expect(backUp([], target)).rejects.toThrow(/the volume is empty.*--force/);
+    expect([await restic.restore(place, "data", "latest"), hasForgotten()]).toEqual(["00000000", false]);
+    await restic.backUp(target, { ...OPTIONS, refuseIfEmpty: false });
+    expect(hasForgotten()).toBe(true);
+  },
+);
 
 test("when removing old backups, davit clears a stale repository lock, and warns if a lock remains", async () => {
   host.sh("touch stale-lock");
@@ -287,11 +293,14 @@ test.each([
   ["a carriage return", "pw1\r\n", String.raw`pw1\r`],
   ["a byte order mark", "\u00EF\u00BB\u00BFpw1", String.raw`\xef\xbb\xbfpw1`],
   ["binary data", " \u00FF\0x\n", String.raw` \xffx`],
-])("a repository that davit 0.2.0 created with %s in its password still opens", async (_, secret, stored) => {
-  host.sh(`printf '${stored}' >password`);
-  await backUp([], withPassword(secret));
-  await expect(restic.snapshots(withPassword("other"))).rejects.toThrow("wrong password");
-});
+])(
+  "a backup repository that davit 0.2.0 created still opens if its password contains %s",
+  async (_, secret, stored) => {
+    host.sh(`printf '${stored}' >password`);
+    await backUp([], withPassword(secret));
+    await expect(restic.snapshots(withPassword("other"))).rejects.toThrow("wrong password");
+  },
+);
 
 /** Backs up with commands that run on this machine. Their container's name is in $CONTAINER. */
 function backUpWithHooks(before: string, changes: Partial<BackupHooks> = {}, docker = ""): ReturnType<typeof backUp> {
@@ -356,7 +365,7 @@ test("listing snapshots gives up on a server that does not answer, although rest
   await expect(restic.snapshots(place)).rejects.toThrow("cannot read the repository: connection refused");
 });
 
-test("creating a repository on another node replaces an interrupted attempt, and never an existing repository", async () => {
+test("creating a backup repository on another node overwrites the leftovers of an interrupted attempt, but never an existing repository", async () => {
   const store = (keyName: string): Promise<void> =>
     storeRepository(`${host.root}/far`, { keyName, key: "", config: btoa(keyName) });
   await store("interrupted");

@@ -11,7 +11,7 @@ import { commandContext } from "../../fakes/command-context.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
 
-test("a staging volume that no operation owns is listed while its node is down or its deletion fails, and then deleted with an event", async () => {
+test("a leftover temporary volume stays listed while its node is down or its deletion fails, and is then deleted with an event", async () => {
   const [shop, clock] = [new Shop(), new FakeClock()];
   const context = controllerContext(clock, shop.world);
   const { id } = shop.run(moveVolume({ ref: "data", node: shop.other, worldOf: context.worldOf }));

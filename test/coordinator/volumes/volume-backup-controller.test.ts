@@ -158,7 +158,7 @@ test.each([
   ["/new", ["/old", "/new"], "/old"],
   ["/new", ["/new"], "/new"],
 ])(
-  "when a volume's backup repository is changed to %s and backups exist in %j, a restore reads from %s",
+  "after a repository change, a volume restore tries the repository of the last backup first (new: %s, existing: %j, restored from: %s)",
   async (configured, existing, path) => {
     const { restoredFrom, context } = await restoreAfterChange(configured, existing);
     expect(restoredFrom?.repository).toMatchObject({ path });
@@ -173,7 +173,7 @@ test("when neither a volume's previous backup repository nor its new one can be 
   );
 });
 
-test("a volume restore receives the time span in which backups failed, even if davit 0.2.0 recorded the failure", async () => {
+test("the coordinator tells a volume restore in which period backups failed, even if davit 0.2.0 recorded the failure", async () => {
   const story = new Scenario([]);
   const { shop, worldOf } = story;
   shop.run(backUpVolume({ ref: "data", repository: "/mnt", worldOf }));
@@ -214,17 +214,20 @@ test.each([
     (id: never) => endTransfer(id, "cancelled"),
     /earlier volume named data/,
   ],
-])("when its backup repository already contains backups, a new volume %s", async (_, finish, expected) => {
-  const story = volumeAfterMistake();
-  const { shop, worldOf } = story;
-  await story.backUp();
-  shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: () => true }));
-  await story.run();
-  // The refusal must not make the recent backup look like one that failed.
-  expect(story.restoredFrom?.failedBackups?.span).toBeUndefined();
-  for (const id of shop.world.state.volumeTransfer.keys()) shop.run(finish(id as never));
-  expect(await story.backUp()).toMatch(expected);
-});
+])(
+  "a new volume whose backup repository already has backups needs a completed restore before its first backup (case: the volume %s)",
+  async (_, finish, expected) => {
+    const story = volumeAfterMistake();
+    const { shop, worldOf } = story;
+    await story.backUp();
+    shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: () => true }));
+    await story.run();
+    // The refusal must not make the recent backup look like one that failed.
+    expect(story.restoredFrom?.failedBackups?.span).toBeUndefined();
+    for (const id of shop.world.state.volumeTransfer.keys()) shop.run(finish(id as never));
+    expect(await story.backUp()).toMatch(expected);
+  },
+);
 
 test("backups continue without asking for confirmation in a repository that davit 0.2.0 used, or that the user has moved", async () => {
   const story = new Scenario([]);
@@ -242,14 +245,14 @@ test("a volume that starts empty after its data was given up is not backed up ov
   expect(await story.backUp()).toContain("the volume is new");
 });
 
-test("after `volume forget --node` on its own node, a volume is not backed up over its earlier backups", async () => {
+test("after `volume forget --node` names a volume's current node, the volume counts as new and is not backed up to its existing repository", async () => {
   const story = new Scenario([]);
   await story.backUp();
   story.shop.run(forgetData({ ref: "data", node: story.shop.dataNode, isConnected: () => true }));
   expect(await story.backUp()).toContain("the volume is new");
 });
 
-test("after a volume has lost most of its data, its backups remove no old ones until the user agrees", async () => {
+test("after a volume has lost most of its data, no old backups of the volume are removed until the user agrees", async () => {
   const story = new Scenario([]);
   const { volume } = story.shop.world.state;
   for (const one of volume.values()) volume.set(one.id, { ...one, backup: { repository: "/mnt", keep: { last: 1 } } });
@@ -281,7 +284,7 @@ test.each([
   ["Lstat: file does not exist", false],
   ["stat /mnt/data/config: no such file or directory", false],
 ])(
-  "after a deployment, the backup repository's answer decides what davit reports (answer: '%s', reported: %s)",
+  "a deployment reports an unreadable backup repository, but not one that does not exist yet (error: '%s', reported: %s)",
   async (reason, isReported) => {
     const story = new Scenario([]);
     story.listingError = `Fatal: unable to open config file: ${reason}`;

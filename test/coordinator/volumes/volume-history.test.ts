@@ -39,7 +39,7 @@ function problemsOf(cluster: HistoryCluster): readonly string[] {
 }
 
 test.each([undefined, COPY])(
-  "a restored coordinator finds a volume that moved after the backup (copy: %j)",
+  "a restored coordinator finds a volume that moved to another node after the backup (volume replica settings: %j)",
   async (copy) => {
     const cluster = await started(copy);
     const backup = cluster.backUp();
@@ -114,7 +114,7 @@ test("when two copies of a volume were both written to, davit shows both, waits,
   expect(cluster.disk("n2").writesOf("data")).toEqual(["a", "on n2"]);
 });
 
-test("after a volume replica is promoted, davit never picks the returning node's old copy, but one command puts that copy back in use", async () => {
+test("after a volume replica is promoted, a returning node's outdated data is used again only if the user selects it with a command", async () => {
   const cluster = await started(COPY);
   cluster.setReady("n1", false);
   await promote(cluster);
@@ -135,7 +135,7 @@ test("after a volume replica is promoted, davit never picks the returning node's
   expect(cluster.disk("n2").writesOf("data")).toEqual(["a", "b"]);
 });
 
-test("moving a volume to a node with an old copy keeps that copy, which can be brought back from another node", async () => {
+test("moving a volume to a node with outdated data keeps that data as a separate volume, which the user can later switch back to", async () => {
   const cluster = await started();
   await cluster.move("n2");
   await cluster.write("b");
@@ -149,7 +149,7 @@ test("moving a volume to a node with an old copy keeps that copy, which can be b
   expect(() => cluster.view(replaced)).toThrow(replaced);
 });
 
-test("when a volume is emptied and at once written again, its earlier second copy is kept, reported, and can be brought back", async () => {
+test("when a volume is emptied and immediately rewritten, the replica of its earlier data is kept and reported, and the user can switch back to it", async () => {
   const cluster = await started(COPY);
   cluster.disk("n1").writesOf("data")?.splice(0, Infinity, "fresh");
   await cluster.wait(RENEWAL_TURN_MS);
@@ -171,7 +171,7 @@ async function emptyAndRefuseBackup(cluster: HistoryCluster): Promise<string> {
   return [...cluster.disk("n1").entries.keys()].find((name) => name.includes("replaced")) ?? "";
 }
 
-test("once replaced data is back in use, davit no longer advises a restore for the empty volume", async () => {
+test("after the user switches an emptied volume back to its earlier data, davit no longer reports the refused backup as a problem", async () => {
   const cluster = await started();
   const replaced = await emptyAndRefuseBackup(cluster);
   expect(problemsOf(cluster).join()).toContain("volume_backup_failed");
@@ -179,7 +179,7 @@ test("once replaced data is back in use, davit no longer advises a restore for t
   expect(problemsOf(cluster)).toEqual([]);
 });
 
-test("replaced data that was deleted outside davit is no longer listed, and the advice names the repository", async () => {
+test("a volume's replaced data is no longer listed once it is deleted outside davit, and the hint suggests a restore from the backup repository", async () => {
   const cluster = await started();
   const replaced = await emptyAndRefuseBackup(cluster);
   for (const name of [replaced, "data"]) cluster.disk("n1").entries.delete(name);
@@ -188,7 +188,7 @@ test("replaced data that was deleted outside davit is no longer listed, and the 
   expect(problemsOf(cluster)[0]).toContain("davit volume restore data --node n1 (if /mnt has a backup)");
 });
 
-test("after an import, the second copy of the previous data is kept and listed", async () => {
+test("after a volume import, the volume replica of the previous data is kept and listed as a separate volume", async () => {
   const cluster = await started(COPY);
   cluster.disk("n1").put(stagingName("incoming", asId(cluster.view().id)), ["imported"]);
   await cluster.run(importVolume({ ref: "data", worldOf: cluster.worldOf }));
@@ -201,7 +201,7 @@ test("after an import, the second copy of the previous data is kept and listed",
   ).toHaveLength(2);
 });
 
-test("a volume that was deleted from its node is reported with its second copy, which can be promoted", async () => {
+test("when a volume's data was deleted from its node, the reported problem suggests promoting the volume replica, which brings the data back", async () => {
   const cluster = await started(COPY);
   cluster.disk("n1").entries.delete("data");
   await cluster.wait(RENEWAL_TURN_MS);
@@ -212,7 +212,7 @@ test("a volume that was deleted from its node is reported with its second copy, 
   expect(await cluster.write("b")).toEqual(["a", "b"]);
 });
 
-test("after `volume forget` of a deleted volume, its second copy stays as an old copy", async () => {
+test("after a volume's data was deleted from its node, `volume forget` starts an empty volume and keeps the volume replica as outdated data", async () => {
   const cluster = await started(COPY);
   cluster.disk("n1").entries.delete("data");
   await cluster.wait(RENEWAL_TURN_MS);
@@ -230,7 +230,7 @@ test("when a volume is deleted and created again, its new data does not overwrit
   expect(cluster.disk("n2").allWrites.toSorted()).toEqual(["a", "fresh"]);
 });
 
-test("a second copy that was deleted from its node is noticed, and is not promoted automatically", async () => {
+test("davit notices when a volume replica was deleted from its node, and does not promote that replica automatically", async () => {
   const cluster = await started({ ...COPY, promoteMs: 3_600_000 });
   cluster.setReady("n1", false);
   cluster.disk("n2").entries.delete("data");
@@ -242,7 +242,7 @@ test("a second copy that was deleted from its node is noticed, and is not promot
   });
 });
 
-test("a volume's second copy moves off a draining node as soon as another node can take the copy", async () => {
+test("a volume replica moves off a draining node as soon as another node can take the replica", async () => {
   const cluster = await started(COPY);
   const { node } = cluster.shop.world.state;
   for (const one of node.values()) if (one.name === "n2") node.set(one.id, { ...one, availability: "drain" });
@@ -265,7 +265,7 @@ test("a restored coordinator finds a volume that its backup does not list, so a 
   expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
 });
 
-test("when a restored coordinator does not know the node with a volume's newest data, it waits until that node is added again", async () => {
+test("a restored coordinator holds a volume back until the unknown node that has the volume's newest data is added again", async () => {
   const cluster = await started();
   const backup = cluster.backUp();
   cluster.shop.join("n3");
@@ -278,7 +278,7 @@ test("when a restored coordinator does not know the node with a volume's newest 
   expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
 });
 
-test("when a host joined after the coordinator's backup was taken, idle volumes stay on hold until a user chooses which data to use", async () => {
+test("after a coordinator restore, idle volumes wait for the user to choose their data if a host that joined after the backup may have newer data", async () => {
   const cluster = await started();
   const backup = cluster.backUp();
   cluster.setReady("n2", false);
@@ -322,7 +322,7 @@ test.each([0, 2_500])(
 test.each([
   ["the host is confirmed dead", confirmUnknownHostDead("n3")],
   ["the user names a node for it", forgetData({ ref: "data", node: "n1", isConnected: () => true })],
-])("a volume that waits for an unknown host starts empty when %s", async (_, command) => {
+])("a volume that waits for a host unknown to the restored coordinator starts empty when %s", async (_, command) => {
   const cluster = await deployBeforeHostRejoins();
   await cluster.wait();
   await expect(cluster.run(forgetData({ ref: "data", isConnected: () => true }))).rejects.toThrow("may be on n3");
@@ -333,7 +333,7 @@ test.each([
   expect(cluster.disk("n3").writesOf("data")).toEqual(["a"]);
 });
 
-test("after `upgrade --back`, the volume data that davit 0.2.0 chose takes precedence over the volume's recorded histories", async () => {
+test("after `upgrade --back`, the copy of a volume that davit 0.2.0 selected stays in use, whatever the history files on the nodes say", async () => {
   const cluster = await started();
   await cluster.move("n2");
   await cluster.write("b");
@@ -356,7 +356,7 @@ test("unless the coordinator was restored, a task with a volume does not wait fo
   expect(await cluster.write("b")).toEqual(["a", "b"]);
 });
 
-test("a coordinator restore cancels the volume operations pending in its backup, and a volume's backups wait while the volume is on hold", async () => {
+test("a coordinator restore cancels pending volume operations, and a volume is not backed up while an unreachable node may have newer data", async () => {
   const cluster = await started();
   const backup = copyState(cluster.backUp());
   const id = asId<"volume">(cluster.view().id);
@@ -388,7 +388,7 @@ test("a volume that is deployed again after `volume rm --keep-data` does not sta
   expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
 });
 
-test("data that waits for its deletion does not conflict with a new volume of the same name", async () => {
+test("volume data that is pending deletion on one node does not conflict with a new volume of the same name", async () => {
   const cluster = await started();
   await cluster.run(removeService({ ref: "shop_db" }));
   cluster.setReady("n1", false);

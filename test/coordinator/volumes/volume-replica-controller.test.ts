@@ -290,7 +290,7 @@ describe("loss of the node with a volume's data", () => {
     [600_000, true],
     [1_000, false],
   ])(
-    "after a node loss, a volume replica's maximum lag decides whether it is promoted automatically (maximum: %i ms, promoted: %s)",
+    "after a node loss, a volume replica is promoted automatically only if it is within its maximum lag (maximum: %i ms, promoted: %s)",
     async (promoteMs, isUsed) => {
       const story = new Scenario([], { promoteMs });
       const { shop } = story;

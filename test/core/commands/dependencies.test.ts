@@ -103,7 +103,7 @@ describe("depends_on with restart: true", () => {
     expect(await forceCounters(backend)).toEqual({ shop_db: 0, shop_web: 1, shop_worker: 1, shop_other: 0 });
   });
 
-  test("a service with depends_on restart: true restarts when its dependency is updated or restarted, but not when only the dependency's replicas or parallelism change", async () => {
+  test("a service with `restart: true` in depends_on restarts when its dependency is updated or restarted, but not on a change of replicas or parallelism", async () => {
     const backend = await createTestBackend();
     await backend.mutate(deployStack(stack("db:1")));
     await backend.mutate(updateService({ ref: "shop_db", patch: { image: "db:2" } }));

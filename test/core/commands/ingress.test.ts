@@ -140,7 +140,7 @@ describe("certificates", () => {
     expect(faults("a.example.com", "mini")).toContain("did you mean mine?");
   });
 
-  test("a certificate that a route names cannot be removed, even if an earlier route uses it only by its host name", () => {
+  test("a certificate cannot be removed while a route names it explicitly, even if an earlier route only matches the certificate by host name", () => {
     const state = stateWith([{}, { host: "x.b.example.com", tls: { certificate: "a.example.com" } }]);
     applyChanges(state, putCertificate("a.example.com", sealed)(state, CONTEXT).changes);
     expect(() => removeCertificate("a.example.com")(state, CONTEXT)).toThrow("uses it for x.b.example.com");

@@ -56,7 +56,7 @@ describe("placement warnings", () => {
       "no node has label zon, so tasks cannot be spread by its values; did you mean label zone?",
     ],
     ["of a platform", { platforms: ["linux/arm64"] }, "no node can run linux/arm64"],
-  ] as const)("when a placement rule matches no node, a deploy warns %s", (_, placement, sentence) => {
+  ] as const)("a deploy warns when a placement rule matches no node (case: a warning %s)", (_, placement, sentence) => {
     expect(warningsFor(placement)).toEqual([`shop_web: ${sentence}`]);
   });
 

@@ -76,7 +76,7 @@ describe("published ports", () => {
     expect(assignPublishedPorts(state, "five", []).size).toBe(0);
   });
 
-  test("host-mode ports are not published cluster-wide, and a rollback publishes the restored version's ports that are not ranges", () => {
+  test("host-mode ports are not published cluster-wide, and a rollback republishes the restored version's single ports but not its port ranges", () => {
     const state = initialState();
     deploy(state, "one", { web: [port(80, 80, { mode: "host" }), port(81)] });
     expect(published(state, "one_web")).toEqual([81]);

@@ -132,20 +132,23 @@ describe("volume of another stack", () => {
   });
 });
 
-test.each(["volumes", "networks"] as const)("the stack field of %s cannot name another stack", (kind) => {
-  const spec = specFrom("ci", mounting("data", ""));
-  const foreign = { ...spec, [kind]: spec[kind].map((one) => ({ ...one, stack: "shop" })) };
-  expect(() => new Cluster().run(deployStack(foreign))).toThrow(
-    expect.objectContaining({ code: "invalid_input", message: expect.stringContaining("'shop', not to 'ci'") }),
-  );
-});
+test.each(["volumes", "networks"] as const)(
+  "a deploy is rejected if an entry in the stack's %s claims to belong to another stack",
+  (kind) => {
+    const spec = specFrom("ci", mounting("data", ""));
+    const foreign = { ...spec, [kind]: spec[kind].map((one) => ({ ...one, stack: "shop" })) };
+    expect(() => new Cluster().run(deployStack(foreign))).toThrow(
+      expect.objectContaining({ code: "invalid_input", message: expect.stringContaining("'shop', not to 'ci'") }),
+    );
+  },
+);
 
 describe("external volume without an owning stack", () => {
   test.each([
     ["first", "second"],
     ["second", "first"],
   ])(
-    "an external volume keeps the backup settings that the %s stack gave it when the %s stack is deployed",
+    "an external volume keeps the backup settings from one stack (%s) when another stack (%s) that mounts the volume is deployed",
     (setter, other) => {
       const cluster = new Cluster();
       for (const stack of ["first", "second"]) cluster.deploy(stack, mounting("nas", EXTERNAL));
@@ -161,7 +164,7 @@ describe("external volume without an owning stack", () => {
     },
   );
 
-  test("an external volume keeps settings saved by 0.2.0, which did not record the stack that set them", () => {
+  test("an external volume keeps the backup settings saved by davit 0.2.0, which did not record which stack set them", () => {
     const cluster = new Cluster();
     cluster.deploy("first", mounting("nas", EXTERNAL));
     cluster.deploy("second", mounting("nas", `${EXTERNAL}, ${SAFE}`));
@@ -236,7 +239,7 @@ describe("network shared by two stacks", () => {
   });
 
   test.each(["shop", "renamed"])(
-    "a shared network can be defined by stack %s after its owning stack was removed",
+    "after the stack that owned a shared network is removed, a newly deployed stack (named %s) can define that network",
     (stack) => {
       const cluster = shared();
       cluster.remove("shop");
@@ -267,7 +270,7 @@ describe("secret of a stack", () => {
     expect(stepDescriptions(cluster.deploy("ci", using(EXTERNAL)), "service")).toEqual(["unchanged"]);
   });
 
-  test("a stack's secret can be taken over by another stack, or become shared, only after the owning stack has given it up", () => {
+  test("a stack's secret can be taken over by another stack, or become shared, only after the owning stack no longer defines the secret", () => {
     const cluster = shared();
     expect(() => cluster.deploy("renamed", OWN, { key: "one" })).toThrow("belongs to stack shop");
     expect(() => cluster.run(putSecret(secretOf("key", "one"), true))).toThrow("belongs to stack shop");

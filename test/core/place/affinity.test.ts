@@ -67,7 +67,7 @@ describe("affinity", () => {
   });
 
   test.each(["by an earlier plan", "by the same plan"])(
-    "a task that is being stopped %s does not satisfy another task's affinity rule",
+    "a task that is being stopped does not satisfy another task's affinity rule (case: stopped %s)",
     (when) => {
       const world = nodes(2);
       world.routesGeneration = 1;
@@ -132,7 +132,7 @@ describe("scarce nodes of services with anti-affinity", () => {
   const onSecond = placing({ constraints: [on("n2")] });
 
   test.each(["backup", "db"])(
-    "when %s declares anti-affinity between two services, the one that can run anywhere avoids the only node that the other can use",
+    "with anti-affinity between two services, the unconstrained one avoids the only node that the other can use (rule declared by: %s)",
     (sayer) => {
       const world = nodes(3);
       const [mine, other] = sayer === "backup" ? [apart("db", true), {}] : [{}, apart("backup", true)];
@@ -165,7 +165,7 @@ describe("scarce nodes of services with anti-affinity", () => {
     ["a limit for each node", placing({ maxPerNode: 1 })],
     ["one task per node, by anti-affinity to itself", placing(apart("db", true))],
   ])(
-    "with anti-affinity, enough nodes are kept free for a service without placement constraints when it has %s",
+    "anti-affinity leaves enough nodes free for a service that needs a separate node per task (case: the service has %s)",
     (_how, db) => {
       const world = nodes(5);
       world.deploy("backup", replicated(5), placing(apart("db", true)));

@@ -259,7 +259,7 @@ describe("host ports and other listeners on the host", () => {
     ["on all addresses, not only on the same one", "127.0.0.1", undefined, taken],
     ["on one of the same addresses", undefined, "10.0.0.1", taken],
   ])(
-    "when a task requests a host port %s, the scheduler compares that address with the address of a process already listening on the port",
+    "a process that listens on a host port blocks a task only if their addresses overlap (case: the task requests the port %s)",
     (_name, listens, hostIp, expected) => {
       expect(reason(tryPlace(withListener(listens), template({ ports: [port(5432, 5432, hostIp)] })))).toBe(expected);
     },

@@ -114,7 +114,7 @@ describe("at-most-one tasks", () => {
     expect(world.live("db")[0]?.waitReason).toBeUndefined();
   });
 
-  test("an at-most-one task is not replaced while failover is suspended, and its node's downtime before a coordinator restart does not count towards the replacement delay", () => {
+  test("an at-most-one task is not replaced while failover is suspended, and node downtime before a coordinator restart does not count towards its delay", () => {
     const { first } = running();
     const node = asId<"node">(nodeOf(first));
     world.lose(node);

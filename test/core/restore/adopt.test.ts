@@ -321,7 +321,7 @@ describe("images after a restore", () => {
     expectRedeployKeepsTasks(now, backup, "own.test/same");
   });
 
-  test("after a coordinator restore, redeploying the same Compose file lets a waiting task leave the node where the restore found that task", () => {
+  test("after a coordinator restore, redeploying the same Compose file unpins a waiting task from the node where the restore found the task", () => {
     const now = clusterOf(2);
     const backup = copyState(now.state);
     const stack = stackOf("shop", [serviceOf("shop", "web", { replicas: 1 })]);

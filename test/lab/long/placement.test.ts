@@ -83,7 +83,7 @@ test("a higher-priority task preempts a lower-priority one, which waits with a r
   await stack.remove();
 });
 
-test("service restart replaces every container of the service and none of another service", async () => {
+test("`service restart` replaces every container of the service and none of another service", async () => {
   const stack = new LabStack(cluster, "again");
   const image = stack.image("v1");
   await stack.mustDeploy({ web: { image, deploy: { replicas: 2 }, stop_grace_period: "1s" }, other: { image } });

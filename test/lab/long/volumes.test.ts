@@ -50,7 +50,7 @@ test("`volume ls` shows sizes, `volume prune` deletes outdated copies of volume 
   for (const host of cluster.nodes) expect(await lab.on(host, "docker volume ls -q")).not.toContain("sized_data");
 });
 
-test("volume rm --keep-data leaves the data on the host, and volume prune --all deletes volumes that no service uses", async () => {
+test("`volume rm --keep-data` leaves the data on the host, and `volume prune --all` deletes volumes that no service uses", async () => {
   const { coordinator } = cluster;
   const stack = new LabStack(cluster, "left");
   const db = { image: stack.image("v1"), volumes: ["kept:/kept", "gone:/gone"], stop_grace_period: "0s" };

@@ -12,7 +12,7 @@ test.each([
   ["starting", "running", false],
   ["rejected", "ready", false],
 ])(
-  "the simulator decides whether a stopped task has released its resources (task: %s, replacement: %s, released: %s)",
+  "the simulator tracks whether a stopped task has released its resources (task: %s, replacement: %s, released: %s)",
   (old, next, expected) => {
     const state = emptyState();
     const stopped = { id: "old", nodeId: "n1", desired: "shutdown" } as Task;

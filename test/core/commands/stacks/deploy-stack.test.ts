@@ -385,10 +385,13 @@ test.each([
   [{ networkMode: "host" }, { ports: [{ target: 1, published: { from: 1, to: 1 }, protocol: "tcp", mode: "host" }] }],
   [{ networkMode: "none" }, { networks: [{ network: "shop_back", aliases: [] }] }],
   [{ networkMode: "none" }, { probe: { kind: "tcp", port: 1 } }],
-] as const)("a service's network mode %j cannot be combined with the settings %j", (container, more) => {
-  const plain = template({ image: "web:v1" });
-  const { probe, ...rest } = { probe: plain.health.probe, ...more };
-  const changed = { container: { ...plain.container, ...container }, health: { ...plain.health, probe }, ...rest };
-  const stack = stackOf("shop", [serviceOf("shop", "web", { template: changed })], [networkOf("shop", "back")]);
-  expect(thrownError(() => run(initialState(), deployStack(stack))).message).toMatch(/network mode '?(host|none)/);
-});
+] as const)(
+  "a deploy is rejected if a service's network mode conflicts with its other settings (mode: %j, settings: %j)",
+  (container, more) => {
+    const plain = template({ image: "web:v1" });
+    const { probe, ...rest } = { probe: plain.health.probe, ...more };
+    const changed = { container: { ...plain.container, ...container }, health: { ...plain.health, probe }, ...rest };
+    const stack = stackOf("shop", [serviceOf("shop", "web", { template: changed })], [networkOf("shop", "back")]);
+    expect(thrownError(() => run(initialState(), deployStack(stack))).message).toMatch(/network mode '?(host|none)/);
+  },
+);

@@ -115,7 +115,7 @@ describe("volume forget", () => {
     expect(shop.place).toBe(shop.dataNode);
   });
 
-  test("volume forget is rejected while a task uses the data", () => {
+  test("`volume forget` is rejected while a task uses the data", () => {
     const shop = new Shop();
     expect(() => shop.forget()).toThrow(
       expect.objectContaining({

@@ -217,7 +217,7 @@ test("a volume records when a backup attempt failed, even while retries remain, 
   expect(shop.record.failedSpan).toBeUndefined();
 });
 
-test("starting a backup to a damaged repository gives a warning, which is cleared by a backup to another repository", () => {
+test("a backup to a repository that is known to be damaged gives a warning, and a backup to another repository clears the warning", () => {
   const shop = new ShopWithBackups();
   shop.backUp();
   shop.completeBackup("aa");
@@ -239,7 +239,7 @@ test.each([
   ["no room", false],
   ["ciphertext verification failed", true],
 ])(
-  "the cause of a failed volume restore decides whether it is still reported after a day (cause: '%s', reported: %s)",
+  "a failed volume restore is still reported after a day only for certain causes (cause: '%s', reported: %s)",
   (message, isKept) => {
     const shop = new ShopWithBackups();
     shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf: shop.worldOf, isConnected: shop.isInContact }));

@@ -67,7 +67,7 @@ describe("volume move", () => {
     expect(shop.world.state.task.get(task?.id ?? "")).toMatchObject({ isLastServing: true });
   });
 
-  test("on an agent of davit 0.2.0, a volume move or import is refused, and a move in progress releases its service and waits", () => {
+  test("on a node with a davit 0.2.0 agent, a volume move or import is refused, and a move in progress lets its service run again and waits", () => {
     const shop = new Shop();
     const transfer = startMove(shop);
     hold(shop, transfer);
