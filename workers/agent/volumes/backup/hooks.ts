@@ -41,7 +41,8 @@ export async function withHooks<Result>(
   const id = await findContainer(host, volume, hooks.services);
   if (id === undefined) {
     const reason = `no container of ${hooks.services.join(" or ") || "its stack"} runs with the volume`;
-    return { result: await action(), warnings: [`${names.join(" and ")} did not run, because ${reason}`], notes: [] };
+    const commands = `the '${names.join("' and '")}' command${names.length > 1 ? "s" : ""}`;
+    return { result: await action(), warnings: [`${commands} did not run, because ${reason}`], notes: [] };
   }
   const container: Container = { host, id, signal, warnings: [], notes: [] };
   const before = hooks.before && (await withPipefail(container, "before", hooks.before));
