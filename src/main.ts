@@ -1,5 +1,5 @@
-// Starts the binary in one of its roles: coordinator (`up`), agent, function runtime or CLI. Each role imports its
-// heavy modules only when it runs.
+// Starts the binary in one of its roles: coordinator (`up`), agent, function runtime, a helper process for logs, or
+// CLI. Each role imports its heavy modules only when it runs.
 
 import process from "node:process";
 
@@ -25,6 +25,14 @@ async function main(argv: readonly string[]): Promise<number> {
     case "run-function": {
       const { runFunction } = await import("../workers/agent/function/main.ts");
       return await runFunction(argv.slice(1));
+    }
+    case "log-helper": {
+      const { runLogHelper } = await import("../workers/agent/logs/main.ts");
+      return await runLogHelper();
+    }
+    case "match-lines": {
+      const { runLineMatcher } = await import("./coordinator/logs/line-matcher.ts");
+      return await runLineMatcher();
     }
     default: {
       const { runCli } = await import("./cli/main.ts");

@@ -7,7 +7,7 @@ import { versionKey } from "../core/model/world.ts";
 import type { TaskLogLine } from "./backend.ts";
 import type { Actor } from "./context.ts";
 import { type EventSink, eventStream } from "./event-stream.ts";
-import type { LogQuery } from "./log-stream.ts";
+import type { LogQuery } from "../contract/tasks.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 
 /**

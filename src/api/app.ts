@@ -38,6 +38,7 @@ import { ViewCache } from "./view-cache.ts";
 import { volumeBackupHandlers } from "./volumes/volume-backups.ts";
 import { volumeHandlers } from "./volumes/volumes.ts";
 import { watchHandlers } from "./watch.ts";
+import { logRetentionHandlers } from "./logs/log-retention.ts";
 
 const SOCKET_OWNER: Actor = { id: "socket", name: "socket", scopes: ["api:read", "api:deploy", "api:admin"] };
 /** Paths that need no token. They reveal no cluster data. */
@@ -91,6 +92,7 @@ function createHandlers(deps: ApiDependencies): Handlers<Contract> {
     ...rolloutHandlers(deps),
     ...taskHandlers(deps),
     ...taskStreamHandlers(deps),
+    ...logRetentionHandlers(deps),
     ...stackHandlers(deps),
     ...accessHandlers(deps),
     ...ingressHandlers(deps),

@@ -26,6 +26,12 @@ import type { InspectImageRequest, InspectImageResponse, ResolveImageResponse } 
 import type { NotificationBackend } from "./notification-backend.ts";
 import type { UsageBackend } from "./usage-backend.ts";
 import type { BlobStore } from "../images/blob-store.ts";
+import type {
+  ListLogsRequest,
+  ListLogsResponse,
+  ReadLogsMessage,
+  ReadLogsRequest,
+} from "../core/protocol/log-calls.ts";
 
 export type MutationResult<Result> = {
   readonly result: Result;
@@ -43,8 +49,12 @@ export type TaskLogOptions = {
   readonly follow: boolean;
   readonly tail?: number;
   readonly since?: string;
+  readonly attempt?: number;
 };
+/** Returns for each text whether it matches. Rejects if the pattern is too slow. */
+export type LineMatcher = (texts: readonly string[]) => Promise<readonly boolean[]>;
 export type TaskLogLine = {
+  readonly attempt?: number;
   readonly stream: "stdout" | "stderr";
   readonly at: string;
   readonly text: string;
@@ -149,13 +159,27 @@ export interface Backend {
     onProgress: (progress: JoinProgress) => void,
     signal: AbortSignal,
   ): Promise<void>;
-  /** Streams a task's log lines from its node. Resolves at the end of the log, or when `signal` aborts. */
+  /**
+   * Streams a task's log lines from its node, and pauses while a promise from `onLine` is pending. Resolves at the end
+   * of the log, or when `signal` aborts.
+   */
   taskLogs(
     id: TaskId,
     options: TaskLogOptions,
-    onLine: (line: TaskLogLine) => void,
+    onLine: (line: TaskLogLine) => unknown,
     signal: AbortSignal,
   ): Promise<void>;
+  /** Lists the logs that a node has. Rejects with `not_found` if its agent is too old. */
+  listLogs(id: NodeId, request: ListLogsRequest): Promise<ListLogsResponse>;
+  /** Like `taskLogs`, but streams past lines of several logs, which the node filters and sorts. */
+  readLogs(
+    id: NodeId,
+    request: ReadLogsRequest,
+    onMessage: (message: ReadLogsMessage) => unknown,
+    signal: AbortSignal,
+  ): Promise<void>;
+  /** Starts a process that matches lines against a user's pattern. It ends when `signal` aborts. */
+  startLineMatcher(pattern: { readonly grep: string; readonly ignoreCase: boolean }, signal: AbortSignal): LineMatcher;
   /**
    * Runs a command in a task's container. Returns a duplex stream of exec frames: 1 byte type, 4 bytes big-endian
    * length, payload.

@@ -15,6 +15,10 @@ const KEEP_ALIVE_INTERVAL_MS = 15_000;
 export type EventSink = {
   /** Sends one event. With an `id`, a client can resume after this event. */
   readonly send: (event: string, data: unknown, id?: number) => void;
+  /** Whether the client is behind. A sender that can wait should then call `waitForClient`. */
+  readonly isCongested: () => boolean;
+  /** Resolves when the client has caught up or disconnected. */
+  readonly waitForClient: () => Promise<void>;
   /** Aborts when the client disconnects or is disconnected. */
   readonly signal: AbortSignal;
 };
@@ -36,7 +40,7 @@ export function eventStream(
     bufferedBytes: () => bufferedBytes(),
   });
   const abortController = new AbortController();
-  const encoder = new TextEncoder();
+  const reads = new EventTarget();
   let keepAliveTimer: ReturnType<typeof setInterval> | undefined;
   const cleanUp = (): void => {
     clearInterval(keepAliveTimer);
@@ -49,7 +53,7 @@ export function eventStream(
         bufferedBytes = () => maxBufferedBytes - (controller.desiredSize ?? 0);
         const write = (text: string): void => {
           if (abortController.signal.aborted) return;
-          controller.enqueue(encoder.encode(text));
+          controller.enqueue(Buffer.from(text));
           const isOverCallerLimit = bufferedBytes() > GUARANTEED_BUFFER_BYTES && deps.streams.isOverBufferLimit(actor);
           if (bufferedBytes() <= maxBufferedBytes && !isOverCallerLimit) return;
           cleanUp();
@@ -57,11 +61,7 @@ export function eventStream(
         };
         keepAliveTimer = setInterval(() => write(": alive\n\n"), deps.options.keepAliveMs ?? KEEP_ALIVE_INTERVAL_MS);
         write(": open\n\n");
-        const sink: EventSink = {
-          send: (event, data, id) =>
-            write(`${id === undefined ? "" : `id: ${id}\n`}event: ${event}\ndata: ${JSON.stringify(data)}\n\n`),
-          signal: abortController.signal,
-        };
+        const sink = createSink(write, bufferedBytes, reads, abortController.signal);
         const close = (): void => {
           if (abortController.signal.aborted) return;
           cleanUp();
@@ -75,6 +75,7 @@ export function eventStream(
           .catch((error: unknown) => sink.send("problem", problemOf(asDavitError(error, deps.options.log))))
           .then(close);
       },
+      pull: () => void reads.dispatchEvent(new Event("read")),
       cancel: cleanUp,
     },
     new ByteLengthQueuingStrategy({ highWaterMark: maxBufferedBytes }),
@@ -82,6 +83,32 @@ export function eventStream(
   return new Response(body, {
     headers: { "content-type": "text/event-stream", "cache-control": "no-store", "x-accel-buffering": "no" },
   });
+}
+
+/** `reads` emits an event each time that the client has read from the stream. */
+function createSink(
+  write: (text: string) => void,
+  bufferedBytes: () => number,
+  reads: EventTarget,
+  signal: AbortSignal,
+): EventSink {
+  const isCongested = (): boolean => !signal.aborted && bufferedBytes() > GUARANTEED_BUFFER_BYTES / 2;
+  let nextRead: PromiseWithResolvers<void> | undefined;
+  const wake = (): void => {
+    nextRead?.resolve();
+    nextRead = undefined;
+  };
+  reads.addEventListener("read", wake);
+  signal.addEventListener("abort", wake);
+  return {
+    send: (event, data, id) =>
+      write(`${id === undefined ? "" : `id: ${id}\n`}event: ${event}\ndata: ${JSON.stringify(data)}\n\n`),
+    isCongested,
+    async waitForClient() {
+      while (isCongested()) await (nextRead ??= Promise.withResolvers()).promise;
+    },
+    signal,
+  };
 }
 
 /** Resolves when the signal aborts. */

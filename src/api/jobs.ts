@@ -17,7 +17,7 @@ import type { ProgressView } from "../contract/system.ts";
 import { versionKey, type World } from "../core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { Actor } from "./context.ts";
-import { logStream } from "./log-stream.ts";
+import { isHistoryQuery, type LogSubject, logStream, orNotFound } from "./logs/log-stream.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/jobs.ts";
 import { iso, optionalField } from "./view-helpers.ts";
@@ -46,19 +46,8 @@ export function jobHandlers(deps: ApiDependencies): Handlers<typeof contract> {
     },
     "POST /v1/jobs/{ref}/suspend": suspendHandler("job.suspend", true),
     "POST /v1/jobs/{ref}/resume": suspendHandler("job.resume", false),
-    "GET /v1/jobs/{ref}/logs": ({ params, query, actor }) => {
-      const world = backend.world();
-      const service = resolveJob(world.state, params.ref);
-      const { run: requestedRun, ...logQuery } = query;
-      const runs = runsOf(world, service);
-      // A skipped run has no tasks, and therefore no logs.
-      const run = requestedRun ?? runs.findLast(({ state }) => state !== "skipped")?.number;
-      if (requestedRun !== undefined && !runs.some(({ number }) => number === requestedRun))
-        throw new DavitError("not_found", `there are no logs of run ${requestedRun} of ${service.name}`, {
-          hint: `list the runs: davit job history ${service.name}`,
-        });
-      return logStream(deps, actor, logQuery, (task) => task.serviceId === service.id && task.run === run);
-    },
+    "GET /v1/jobs/{ref}/logs": ({ params, query: { run, ...query }, actor }) =>
+      logStream(deps, actor, query, jobLogSubject(backend.world(), params.ref, run, isHistoryQuery(query))),
   };
 }
 
@@ -228,4 +217,25 @@ function describeNextRun(world: World, service: Service): string {
   const nextTickAtMs = world.state.job.get(service.id)?.nextTickAtMs;
   if (job !== undefined && job.after.length > 0) return `it runs after ${job.after.join(", ")}`;
   return nextTickAtMs === undefined ? "it has a schedule" : `it runs next at ${iso(nextTickAtMs)}`;
+}
+
+/** Selects the requested run. Without one, it selects the latest run, or all runs for a search of the history. */
+function jobLogSubject(world: World, ref: string, requestedRun: number | undefined, isHistory: boolean): LogSubject {
+  const { value: service, notFound } = orNotFound<Service | undefined>(() => resolveJob(world.state, ref), undefined);
+  if (service === undefined) {
+    const run = requestedRun === undefined ? {} : { run: { number: requestedRun } };
+    return { serviceRefs: [ref], ...run, ...optionalField("notFound", notFound) };
+  }
+  const runs = runsOf(world, service);
+  // A skipped run has no tasks, and therefore no logs.
+  const number = requestedRun ?? (isHistory ? undefined : runs.findLast(({ state }) => state !== "skipped")?.number);
+  if (number === undefined) return { serviceRefs: [service.id] };
+  const subject = { serviceRefs: [service.id], run: { serviceId: service.id, number } };
+  if (runs.some((run) => run.number === number)) return subject;
+  return {
+    ...subject,
+    notFound: new DavitError("not_found", `there are no logs of run ${number} of ${service.name}`, {
+      hint: `list the runs: davit job history ${service.name}`,
+    }),
+  };
 }

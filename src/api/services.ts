@@ -43,7 +43,7 @@ import type { Actor } from "./context.ts";
 import { redactSpec } from "./redact.ts";
 import { explainView } from "./explain.ts";
 import { withImageDigests } from "./image-digests.ts";
-import { logStream } from "./log-stream.ts";
+import { logStream } from "./logs/log-stream.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/services.ts";
 import { serviceProblem } from "./service-problem.ts";
@@ -96,18 +96,13 @@ function readHandlers(deps: ApiDependencies) {
     },
     "GET /v1/services/{ref}/explain": ({ params }) =>
       explainView(backend.world(), backend.nowMs(), findService(deps, params.ref)),
-    "GET /v1/logs": ({ query: { stack, services, ...query }, actor }) => {
-      const ids = services?.split(",").map((ref) => findService(deps, ref).id);
-      return logStream(deps, actor, query, ({ serviceId }) => {
-        const service = backend.world().state.service.get(serviceId);
-        if (service === undefined || service.oneOffOf !== undefined) return false;
-        return service.stack === (stack ?? service.stack) && (ids?.includes(serviceId) ?? true);
-      });
-    },
-    "GET /v1/services/{ref}/logs": ({ params, query, actor }) => {
-      const { id } = findService(deps, params.ref);
-      return logStream(deps, actor, query, (task) => task.serviceId === id);
-    },
+    "GET /v1/logs": ({ query: { stack, services, ...query }, actor }) =>
+      logStream(deps, actor, query, {
+        ...optionalField("stack", stack),
+        ...optionalField("serviceRefs", services?.split(",")),
+      }),
+    "GET /v1/services/{ref}/logs": ({ params, query, actor }) =>
+      logStream(deps, actor, query, { serviceRefs: [params.ref] }),
   } satisfies Partial<Handlers<typeof contract>>;
 }
 

@@ -13,7 +13,7 @@ import { versionKey, type World } from "../core/model/world.ts";
 import type { TaskExecOptions } from "./backend.ts";
 import { type Handlers, mutate, writeAuditEntry, requireStackAccess } from "./bind.ts";
 import { bridgeExec, parseArgv, parseEnv, requireWebSocket } from "./exec-bridge.ts";
-import { logStream } from "./log-stream.ts";
+import { isHistoryQuery, logStream, orNotFound } from "./logs/log-stream.ts";
 import type * as contract from "../contract/tasks.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { iso, optionalField } from "./view-helpers.ts";
@@ -40,9 +40,11 @@ export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
         .sort(compareTasks);
     },
     "GET /v1/tasks/{ref}": ({ params }) => taskView(backend.world(), findTask(params.ref)),
-    "GET /v1/tasks/{ref}/logs": ({ params, query, actor }) => {
-      const { id } = findTask(params.ref);
-      return logStream(deps, actor, query, (task) => task.id === id);
+    "GET /v1/tasks/{ref}/logs": ({ params: { ref }, query, actor }) => {
+      const { value: id, notFound } = orNotFound<string>(() => findTask(ref).id, ref);
+      // A name such as web.1 passes from task to task. A search of the history includes all of them.
+      const taskRef = isHistoryQuery(query) && query.attempt === undefined ? ref : id;
+      return logStream(deps, actor, query, { taskRef, ...optionalField("notFound", notFound) });
     },
     "GET /v1/tasks/{ref}/exec": async ({ params, query, actor, c }) => {
       const task = findTask(params.ref);

@@ -43,7 +43,6 @@ const UNSUPPORTED_FLAGS: Readonly<Record<string, Readonly<Record<string, string>
   ps: { "-q --quiet --format --filter --status --no-trunc": USE_JSON, "--services": "use davit service ls" },
   logs: {
     "--index": "name the task: davit service logs web.2",
-    "--until": "use --since, and add -t to see timestamps",
   },
   exec: { "-d --detach": "start the command with sh -c 'COMMAND &'", "--privileged": SET_IN_FILE },
   run: {

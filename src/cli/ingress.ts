@@ -8,7 +8,8 @@ import { oneService } from "./project/short-names.ts";
 import { serviceNames } from "./refs.ts";
 import { truncate, renderTable } from "./render/table.ts";
 import { formatBytes } from "./render/units.ts";
-import { LOG_ALIASES, LOG_FLAGS, type LogFlags, printLogs } from "./service/logs.ts";
+import { ACCESS_LOG_ALIASES, ACCESS_LOG_FLAGS, type AccessLogFlags } from "./logs/flags.ts";
+import { printLogs } from "./logs/print.ts";
 
 /** davit ingress ls. A route's `trouble` is the last error in obtaining its certificate. */
 const ingressLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
@@ -130,7 +131,7 @@ function statsCells(stats: TrafficStats): readonly string[] {
  * davit ingress log: shows the requests to a service's routes on all nodes. If a node is unreachable, its name is
  * printed, and the lines of the other nodes are still shown.
  */
-const ingressLog = buildCommand<LogFlags, [string], CliContext>({
+const ingressLog = buildCommand<AccessLogFlags, [string], CliContext>({
   docs: {
     brief: "show the access log of a service's routes",
     fullDescription: `Shows the access log of a service's routes, if they have 'access_log: true'.
@@ -139,9 +140,9 @@ Each line has the client, host name, "request", status, bytes sent, milliseconds
 The nodes keep the lines in their systemd journals (unit davit-ingress).`,
   },
   parameters: {
-    aliases: LOG_ALIASES,
+    aliases: ACCESS_LOG_ALIASES,
     positional: oneService("SERVICE", "name, ID or start of the ID"),
-    flags: LOG_FLAGS,
+    flags: ACCESS_LOG_FLAGS,
   },
   async func(flags, ref) {
     await printLogs(this, flags, async (client, query, signal) => client.accessLog(ref, query, signal), "proxy");

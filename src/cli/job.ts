@@ -12,7 +12,8 @@ import { oneService } from "./project/short-names.ts";
 import { jobNames } from "./refs.ts";
 import { truncate, renderTable } from "./render/table.ts";
 import { formatAge, formatDuration } from "./render/units.ts";
-import { LOG_ALIASES, LOG_FLAGS, type LogFlags, printLogs } from "./service/logs.ts";
+import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags } from "./logs/flags.ts";
+import { printLogs } from "./logs/print.ts";
 import { printEmptyList, STACK_FLAG } from "./stack-filter.ts";
 import { DEFAULT_TIMEOUT_MS, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "./wait.ts";
 
@@ -157,7 +158,10 @@ type JobLogFlags = LogFlags & { readonly run?: number };
 
 /** davit job logs JOB [--run N] */
 const jobLogs = buildCommand<JobLogFlags, [string], CliContext>({
-  docs: { brief: "show the output of a job's latest run, or of an earlier one" },
+  docs: {
+    brief: "show the output of a job's latest run, or of an earlier one",
+    fullDescription: `Shows the latest run, or the one that --run names. ${HISTORY_HELP}`,
+  },
   parameters: {
     aliases: LOG_ALIASES,
     positional: oneService("JOB", "name, ID or start of the ID", jobNames),

@@ -8,6 +8,7 @@ import type { AnyEndpoint, ParamsOf } from "./endpoint.ts";
 import * as images from "./images.ts";
 import * as ingress from "./ingress.ts";
 import * as jobs from "./jobs.ts";
+import * as logRetention from "./log-retention.ts";
 import * as nodes from "./nodes.ts";
 import * as notifications from "./notifications.ts";
 import type { Infer } from "./infer.ts";
@@ -32,6 +33,7 @@ const CONTRACT = {
   ...rollouts,
   ...tasks,
   ...taskStreams,
+  ...logRetention,
   ...stacks,
   ...access,
   ...images,

@@ -2,7 +2,7 @@
 // A "world" is the stored state plus runtime data such as node reachability. To "seal" a value is to encrypt it.
 
 import { inspectCertificate } from "../certificates/inspect.ts";
-import type { Backend, NodeContact, TaskExecOptions, TaskLogLine, TaskLogOptions } from "../api/backend.ts";
+import type { Backend, NodeContact, TaskExecOptions, TaskLogOptions } from "../api/backend.ts";
 import type { CommandContext } from "../core/commands/command.ts";
 import { mountsVolume } from "../core/commands/volumes/volume-users.ts";
 import type { NodeRemoval } from "../core/commands/volumes/node-data.ts";
@@ -32,6 +32,7 @@ import type { VolumeClient } from "./volumes/volume-client.ts";
 import type { VolumeTransferController } from "./volumes/volume-transfer-controller.ts";
 import type { AuditLogController } from "./audit-log-controller.ts";
 import { type AccessLinks, releaseJumpHosts, verifyHostKey } from "./nodes/node-access.ts";
+import { startLineMatcher } from "./logs/line-matcher.ts";
 
 export type BackendInput = {
   readonly queue: CommitQueue;
@@ -132,7 +133,7 @@ export function createBackend(input: BackendInput): Backend {
     removeNode: (id, options, onProgress) => drainAndRemoveNode(input, context, id, options, onProgress),
     verifyHostKey: (id, fingerprint, address = nodeOf(input, id).address) =>
       verifyHostKey(input.links, { ...nodeOf(input, id), address }, fingerprint),
-    taskLogs: (id, options, onLine, signal) => taskLogs(input, id, options, onLine, signal),
+    ...logCalls(input),
     openExec: async (id, options) => {
       const { node } = placedTask(input, id);
       return await input.calls.exec(node, id, execQuery(options));
@@ -143,8 +144,6 @@ export function createBackend(input: BackendInput): Backend {
     nodeState: (id) => input.calls.state(nodeOf(input, id)),
     ...volumeCalls(input),
     ingressStats: (id) => input.calls.trafficStats(nodeOf(input, id)),
-    accessLog: (id, service, options, onLine, signal) =>
-      input.calls.accessLog(nodeOf(input, id), { service, ...logQuery(options) }, onLine, signal),
     measurePeer: (id, peer, withStream) => input.calls.measurePeer(nodeOf(input, id), peer, withStream),
     nodeContact: (id) => nodeContact(input, id),
     seal: input.seal,
@@ -240,15 +239,21 @@ function placedTask(input: BackendInput, id: TaskId): { readonly task: Task; rea
   return { task, node: nodeOf(input, task.nodeId) };
 }
 
-async function taskLogs(
+function logCalls(
   input: BackendInput,
-  id: TaskId,
-  options: TaskLogOptions,
-  onLine: (line: TaskLogLine) => void,
-  signal: AbortSignal,
-): Promise<void> {
-  const { node } = placedTask(input, id);
-  await input.calls.logs(node, id, logQuery(options), onLine, signal);
+): Pick<Backend, "taskLogs" | "listLogs" | "readLogs" | "startLineMatcher" | "accessLog"> {
+  return {
+    taskLogs: async (id, options, onLine, signal) => {
+      const attempt = options.attempt === undefined ? {} : { attempt: String(options.attempt) };
+      await input.calls.logs(placedTask(input, id).node, id, { ...logQuery(options), ...attempt }, onLine, signal);
+    },
+    listLogs: async (id, request) => await input.calls.listLogs(nodeOf(input, id), request),
+    readLogs: async (id, request, onMessage, signal) =>
+      await input.calls.readLogs(nodeOf(input, id), request, onMessage, signal),
+    startLineMatcher: (pattern, signal) => startLineMatcher(input.clock, pattern, signal),
+    accessLog: (id, service, options, onLine, signal) =>
+      input.calls.accessLog(nodeOf(input, id), { service, ...logQuery(options) }, onLine, signal),
+  };
 }
 
 function logQuery({ follow, tail, since }: TaskLogOptions): LogQuery {

@@ -24,6 +24,7 @@ import { FakeEngine } from "../fakes/fake-engine.ts";
 import { MemoryDisk } from "../fakes/memory-disk.ts";
 import { template } from "../fakes/world-model.ts";
 import { silentLog } from "../fakes/silent-log.ts";
+import type { LogStore } from "../../workers/agent/tasks/log-saver.ts";
 
 export const CLUSTER_ID = "c".repeat(25);
 export const NODE_ID = asId<"node">("n".repeat(25));
@@ -119,6 +120,8 @@ export class AgentWorld {
   peers: PeerDeps | undefined;
   /** Counts open connections. Without it the agent does not drain tasks. */
   connections: ConnectionCounter | undefined;
+  /** Keeps the logs of removed containers. */
+  logStore: LogStore | undefined;
   #generation = 1;
   readonly #trust: AgentTrust;
   #core: AgentCore | undefined;
@@ -164,6 +167,7 @@ export class AgentWorld {
         },
         nodeFacts: async () => ({ ...FACTS, bootId: this.bootId }),
         networkControllers: this.parts,
+        ...(this.logStore === undefined ? {} : { logStore: this.logStore }),
         ...(this.peers === undefined ? {} : { peers: this.peers }),
         ...(this.connections === undefined ? {} : { connections: this.connections }),
       },

@@ -114,6 +114,8 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["PUT", "/v1/registries/registry.test", { username: "ann", password: "x" }],
     ["GET", "/v1/registries"],
     ["DELETE", "/v1/registries/registry.test"],
+    ["PATCH", "/v1/log-retention", { maxBytes: 1_000_000 }],
+    ["GET", "/v1/log-retention"],
     ["POST", "/v1/notification-channels", { kind: "webhook", address: receiverUrl }],
     ["POST", "/v1/notification-channels/webhook/test"],
     ["GET", "/v1/notification-channels"],

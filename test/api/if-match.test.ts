@@ -69,6 +69,7 @@ const BODIES: Readonly<Record<string, unknown>> = {
   rollbackService: {},
   scaleService: { replicas: 3 },
   setMaintenance: { on: true },
+  updateLogRetention: {},
   updateNode: { labels: { a: "b" } },
   upgradeNode: {},
   backUpVolume: {},

@@ -183,7 +183,8 @@ describe("logs and commands on a node", () => {
     await deploy(client, stackOf("shop", [serviceOf("shop", "web", { replicas: 20 })]));
     backend.run(5_000);
     let open = 0;
-    backend.taskLogs = async (_id, _options, _onLine, signal) => {
+    backend.taskLogs = async (_id, { follow }, _onLine, signal) => {
+      if (!follow) return;
       open += 1;
       await new Promise((resolve) => signal.addEventListener("abort", resolve));
       open -= 1;
@@ -196,7 +197,7 @@ describe("logs and commands on a node", () => {
     follow(viewer);
     await until(() => open === 40);
     const refused = follow(viewer);
-    await until(() => refused.length === 20);
+    await until(() => refused.length >= 20);
     expect(refused[0]).toMatchObject({
       message: expect.stringContaining(
         "too many log streams and exec sessions: 'viewer 1' on n1 already has 40 open",

@@ -391,11 +391,12 @@ describe("habits from Docker Compose", () => {
     const reading = Array.fromAsync(client.logs({ stack: "shop", follow: true, tail: 0 }, abort.signal)).catch(
       () => [],
     );
-    await until(() => tails.length === 1);
+    await until(() => tails.length === 2);
     await davit("restart");
     abort.abort();
     await reading;
-    expect(tails).toEqual(["0", null]);
+    // The first two requests find the end of the running task's log, and follow it from there.
+    expect(tails).toEqual(["1", "10000", null]);
   });
 });
 

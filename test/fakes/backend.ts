@@ -41,6 +41,7 @@ import { Lifetime } from "../sim/kernel/scheduler.ts";
 import { controllerContext } from "./controller-context.ts";
 import { modelMeter, steadyReading } from "./model-usage.ts";
 import { WorldModel } from "./world-model.ts";
+import type { NodeLogs } from "./node-logs.ts";
 
 const BOOT_ID = "boot";
 
@@ -53,6 +54,8 @@ class FakeCluster {
   /** The log lines that a task's node returns, and an optional error that ends the stream. */
   logsOf: (id: TaskId, query: URLSearchParams) => { readonly lines: readonly TaskLogLine[]; readonly fails?: string } =
     () => ({ lines: [] });
+  /** The nodes whose agents can list and search logs. The others behave like agents of 0.2.0, and use `logsOf`. */
+  readonly nodeLogs = new Map<string, NodeLogs>();
   /** Creates the stream for an exec request. */
   execOf: (request: ExecRequest) => Duplex = () => new PassThrough();
   /** Creates the stream for davit run, cp or port-forward. */
@@ -223,9 +226,12 @@ class FakeCluster {
         },
         logs: async (_node, taskId, query, onLine) => {
           const { lines, fails } = this.logsOf(asId(taskId), new URLSearchParams(query));
-          for (const line of lines) onLine({ ...line, attempt: 1 });
+          for (const line of lines) await onLine({ attempt: 1, ...line });
           if (fails !== undefined) throw new Error(fails);
         },
+        listLogs: async (node, request) => await newAgent(this.nodeLogs.get(node.id)).list(request),
+        readLogs: (node, request, onMessage, signal) =>
+          newAgent(this.nodeLogs.get(node.id)).read(request, onMessage, signal),
         exec: async (_node, _taskId, query) => this.execOf(readExecRequest(new URLSearchParams(query))),
         taskStream: async (_node, _taskId, request) => this.taskStreamOf(request),
         state: async ({ id }) => ({ nodeId: id }),
@@ -359,3 +365,8 @@ const IMMEDIATE_SCHEDULER: ConstructorParameters<typeof SimStore>[1] = {
   },
   later: async (_delayMs, _life, work) => work(),
 };
+
+function newAgent(logs: NodeLogs | undefined): NodeLogs {
+  if (logs === undefined) throw new DavitError("not_found", "the agent has no such endpoint");
+  return logs;
+}

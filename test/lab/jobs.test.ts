@@ -161,7 +161,7 @@ describe("job runs", () => {
       await coordinator.must(["job", "logs", "fail_load", "--run", "1"]),
       await coordinator.must(["job", "logs", "fail_load"]),
     ];
-    for (const text of logs) expect(text.match(/attempt at \d+/g), "what the last try said").toHaveLength(1);
+    for (const text of logs) expect(text.match(/attempt at \d+/g), "the last two attempts").toHaveLength(2);
     expect(logs[0]).not.toBe(logs[1]);
   });
 

@@ -116,6 +116,22 @@ describe("everyday changes", () => {
     await shop.remove();
   });
 
+  test("the logs of all attempts can be searched after their stack was removed", async () => {
+    const shop = stack("night");
+    const script = "seq 3000; exit 3";
+    const restartPolicy = { delay: "0s", max_attempts: 2 };
+    await shop.deploy({
+      app: {
+        image: shop.image("v1"),
+        command: ["sh", "-c", script],
+        deploy: { mode: "replicated-job", restart_policy: restartPolicy },
+      },
+    });
+    await shop.remove();
+    const logs = await cluster.coordinator.must(["logs", "-p", "night", "--since", "1h", "--grep", "^1$"]);
+    expect([...logs.matchAll(/attempt (\d)\) \| 1$/gm)].map(([, attempt]) => attempt)).toEqual(["1", "2", "3"]);
+  });
+
   test("`service logs` shows all replicas, and `service exec` passes on stdin, output and the exit code", async () => {
     const shop = stack("logs");
     await shop.mustDeploy({ web: { image: shop.image("v1"), deploy: { replicas: 3 } } });

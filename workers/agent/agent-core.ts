@@ -123,6 +123,7 @@ export class AgentCore implements SessionShared {
       containerNetwork: ports.containerNetwork,
       fetchImage: ports.fetchImage,
       admitTask: ports.admitTask,
+      logStore: ports.logStore,
       onEngineLost: (reason) => this.#engineWatch.reconnect(reason),
       onStatuses: (changed, removed) => this.#session?.observe(changed, removed),
       onPlanned: (plan) => this.#onPlanned(plan),

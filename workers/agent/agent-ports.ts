@@ -17,6 +17,7 @@ import type { PeerDeps } from "./peers/peers.ts";
 import type { IssuerKeys } from "./session/issuer.ts";
 import type { ProbeRunner } from "./tasks/prober.ts";
 import type { PoolLimits, PortOwners } from "./tasks/reconciler.ts";
+import type { LogStore } from "./tasks/log-saver.ts";
 
 export type AgentPorts = {
   readonly engine: ContainerEngine;
@@ -45,6 +46,8 @@ export type AgentPorts = {
    * nothing is checked.
    */
   readonly admitTask?: ((volumes: readonly VolumeAssignment[]) => Promise<void>) | undefined;
+  /** Keeps the logs of removed containers. If absent, a log is deleted with its container. */
+  readonly logStore?: LogStore;
   readonly nodeFacts: () => Promise<Welcome["node"]>;
   /**
    * Reads the free disk space and memory. If absent, the only node condition (health problem) that the agent reports is

@@ -40,7 +40,7 @@ import type { HostResources } from "./host/resource-pressure.ts";
 import { isHostStopping } from "./host/host-stopping.ts";
 import { createSdNotify, type SdNotify } from "./host/sd-notify.ts";
 import { serveBulk } from "./http/server.ts";
-import { ImageCollector } from "./tasks/image-collector.ts";
+import { type CollectorContext, ImageCollector } from "./tasks/image-collector.ts";
 import type { PoolLimits } from "./tasks/reconciler.ts";
 import { Activator } from "./network/activator/activator.ts";
 import { ServiceActivity } from "./network/activator/service-activity.ts";
@@ -73,6 +73,8 @@ import { VolumeStore } from "./volumes/store/volume-store.ts";
 import { IssuerKeys } from "./session/issuer.ts";
 import { WIREGUARD_DIR } from "./network/mesh/names.ts";
 import { addressPoolOf } from "./network/network-view.ts";
+import { ARCHIVE_DIRECTORY } from "./logs/archive-files.ts";
+import { LogArchive } from "./logs/log-archive.ts";
 
 /** Time between notifications to systemd's watchdog: a third of the unit's WatchdogSec=30. */
 const WATCHDOG_INTERVAL_MS = 10_000;
@@ -128,18 +130,16 @@ async function serve(paths: AgentPaths): Promise<number> {
   const systemd = createSdNotify(process.env["NOTIFY_SOCKET"]);
   const volumes = new DockerVolumes(paths.engineSocket);
   const volumeStore = createVolumeStore(volumes, config);
-  const { core, facts, reporter, collector, engine, ingress, images } = await createComponents(
-    paths,
-    config,
-    volumeStore,
-  );
+  const logArchive = createLogArchive(paths);
+  const components = await createComponents(paths, config, volumeStore, logArchive);
+  const { core, facts, reporter, collector, engine, ingress, images } = components;
   const groupId = groupIdOf("davit");
   const control = listenForControl(`${paths.runtimeDir}/control.sock`, groupId, (stream) => core.accept(stream));
   const volumeHost = { ...paths, ...priorityControl(core), volumes, clock: core.clock, clusterId: config.clusterId };
   const proxyGroupId = (): number | undefined => groupIdOf("haproxy");
   const dashboard = new DashboardTunnel({ socketPath: DASHBOARD_SOCKET, proxyGroupId, ingress });
   // The HTTP socket is called "bulk" because it carries large transfers, such as logs and images.
-  const bulkContext = { core, dashboard, engine, ingress, images, volumes, volumeHost, volumeStore };
+  const bulkContext = { core, dashboard, engine, ingress, images, volumes, volumeHost, volumeStore, logArchive };
   const httpServer = await serveBulk(`${paths.runtimeDir}/agent.sock`, groupId, bulkContext);
   const stopRequest = stopSignal(systemd, core);
   systemd.ready();
@@ -185,7 +185,24 @@ function createVolumeStore(volumes: DockerVolumes, { clusterId }: NodeConfig): V
   return new VolumeStore({ volumes, disk: createVolumeDisk(), clock: createSystemClock(), clusterId, newId });
 }
 
-async function createComponents(paths: AgentPaths, config: NodeConfig, store: VolumeStore): Promise<AgentComponents> {
+function createLogArchive({ stateDir, engineSocket }: AgentPaths): LogArchive {
+  return new LogArchive({
+    engine: new DockerEngine(engineSocket),
+    engineSocket,
+    helperCommand: [process.execPath, "log-helper"],
+    directory: `${stateDir}/${ARCHIVE_DIRECTORY}`,
+    clock: createSystemClock(),
+    log: createLog("logs"),
+    readFreeBytes: () => diskBytes(stateDir).free,
+  });
+}
+
+async function createComponents(
+  paths: AgentPaths,
+  config: NodeConfig,
+  store: VolumeStore,
+  logStore: LogArchive,
+): Promise<AgentComponents> {
   const clock = createSystemClock();
   const log = createLog("agent");
   const disk = createAgentDisk(paths.stateDir, paths.runtimeDir);
@@ -217,6 +234,7 @@ async function createComponents(paths: AgentPaths, config: NodeConfig, store: Vo
       signer,
       fetchImage: (reference) => images.fetch(reference),
       admitTask: (volumes) => store.admitTask(volumes),
+      logStore,
       issuerKeys,
       probes: createProbeRunner(engine, clock),
       liveContainers,
@@ -232,17 +250,20 @@ async function createComponents(paths: AgentPaths, config: NodeConfig, store: Vo
     { nodeId, clusterId, bootId, version: packageJson.version, limits: poolLimits(cpus().length) },
   );
   const reporter = new HostReporter(core, facts, paths.stateDir);
-  const collector = new ImageCollector({
-    engine,
-    disk,
-    clock,
-    log,
-    core,
-    diskSpace: () => diskBytes(facts.engineRoot ?? paths.stateDir),
-    resolveImage: (image) => resolveImage({ engine, core }, { image }),
-  });
+  const collector = createImageCollector(core, engine, disk, () => diskBytes(facts.engineRoot ?? paths.stateDir));
   const images = createImages(core, { engine, signer, verifierOf, folder: paths.stateDir });
   return { core, facts, reporter, collector, engine, ingress, images };
+}
+
+function createImageCollector(
+  core: AgentCore,
+  engine: DockerEngine,
+  disk: CollectorContext["disk"],
+  diskSpace: CollectorContext["diskSpace"],
+): ImageCollector {
+  const { clock, log } = core;
+  const resolve: CollectorContext["resolveImage"] = (image) => resolveImage({ engine, core }, { image });
+  return new ImageCollector({ engine, disk, clock, log, core, diskSpace, resolveImage: resolve });
 }
 
 /** Returns the `lowerPriority` callback for the programs that volume operations run. */

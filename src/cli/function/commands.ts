@@ -8,12 +8,15 @@ import { FUNCTION_PORT, functionStackName, isFunction, SCHEDULED_SUFFIX } from "
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { manyRefs, createCompleter, oneRef } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
-import { LOG_ALIASES, LOG_FLAGS, type LogFlags, printLogs } from "../service/logs.ts";
+import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags, readsHistory } from "../logs/flags.ts";
+import { type OpenLogStream, printLogs } from "../logs/print.ts";
 import { deployStack } from "../stack/commands.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
-import { listFunctions, findFunction, servicesOf } from "./find.ts";
+import { listFunctions, findFunction, type FunctionView, servicesOf } from "./find.ts";
 import { FUNCTION_FLAGS, type FunctionFlags, resolveFunctionName, RUN_FLAGS } from "./flags.ts";
 import { loadFunction } from "./load.ts";
+import type { DavitClient } from "../../client/types.ts";
+import { findRemoved } from "../logs/removed.ts";
 
 const FILE_ARGUMENT = oneRef("FILE", "TypeScript or JavaScript file whose default export has fetch(request)");
 const functionNames = createCompleter(async (client) => (await listFunctions(client)).map(({ name }) => name));
@@ -141,29 +144,43 @@ const ls = buildCommand<{ readonly json: boolean }, [], CliContext>({
 });
 
 const logs = buildCommand<LogFlags, [string], CliContext>({
-  docs: { brief: "show the logs of a function and of its last scheduled run" },
+  docs: {
+    brief: "show the logs of a function and of its last scheduled run",
+    fullDescription: `Shows the logs of a function and of its last scheduled run. ${HISTORY_HELP}`,
+  },
   parameters: {
     positional: oneRef("FUNCTION", "name of the function", functionNames),
     aliases: LOG_ALIASES,
     flags: LOG_FLAGS,
   },
   async func(flags, ref) {
-    const client = await this.client();
-    const functionView = findFunction(await listFunctions(client), ref);
-    const runs =
-      functionView.job === undefined
-        ? []
-        : await client("GET /v1/services/{ref}/tasks", { ref: functionView.job.id, all: true });
-    // Skip the scheduled job if it has never run: its message "no task has run yet" would seem to be about the function
-    // itself.
-    const services = runs.length > 0 || flags.follow ? servicesOf(functionView) : [functionView.service];
-    await Promise.all(
-      services.map(({ id }) =>
-        printLogs(this, flags, async (_, query, signal) => client.serviceLogs(id, query, signal)),
-      ),
-    );
+    const streams = await logStreamsOf(await this.client(), flags, ref);
+    await Promise.all(streams.map((openStream) => printLogs(this, flags, openStream)));
   },
 });
+
+/** Returns the log streams of a function and of its scheduled job. The history of both is one sorted stream. */
+async function logStreamsOf(client: DavitClient, flags: LogFlags, ref: string): Promise<readonly OpenLogStream[]> {
+  let functionView: FunctionView;
+  try {
+    functionView = findFunction(await listFunctions(client), ref);
+  } catch (error) {
+    const target = await findRemoved(client, error, [{ stack: functionStackName(ref) }, { services: ref }]);
+    return [async (_, query, signal) => client.logs({ ...query, ...target }, signal)];
+  }
+  const { job, service } = functionView;
+  if (job !== undefined && readsHistory(flags))
+    return [async (_, query, signal) => client.logs({ ...query, services: `${service.id},${job.id}` }, signal)];
+  const runs = job === undefined ? [] : await client("GET /v1/services/{ref}/tasks", { ref: job.id, all: true });
+  // Skip the scheduled job if it has never run: its message "no task has run yet" would seem to be about the function
+  // itself.
+  const services = runs.length > 0 || flags.follow ? servicesOf(functionView) : [service];
+  return services.map(
+    ({ id }) =>
+      async (_, query, signal) =>
+        client.serviceLogs(id, query, signal),
+  );
+}
 
 const rm = buildCommand<Omit<WaitFlags, "waitMonitor">, string[], CliContext>({
   docs: { brief: "remove functions with their schedules" },

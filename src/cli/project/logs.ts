@@ -1,18 +1,23 @@
 // Defines `davit logs`, which merges the logs of the services of the current folder's stack.
 
 import { buildCommand } from "@stricli/core";
-import type { LogMessage } from "../../contract/tasks.ts";
 import type { CliContext } from "../context.ts";
-import { LOG_ALIASES, LOG_FLAGS, type LogFlags, printLogs } from "../service/logs.ts";
-import { findServices, OPTIONAL_SERVICES, PROJECT_FLAGS, type ProjectFlags } from "./project.ts";
-
-/** Longer logs are sorted in parts of this many lines, to limit memory use. */
-const MAX_SORTED_LINES = 200_000;
+import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags } from "../logs/flags.ts";
+import { printLogs } from "../logs/print.ts";
+import { findRemoved, type LogTarget } from "../logs/removed.ts";
+import {
+  findProject,
+  findService,
+  findServices,
+  OPTIONAL_SERVICES,
+  PROJECT_FLAGS,
+  type ProjectFlags,
+} from "./project.ts";
 
 export const logs = buildCommand<LogFlags & ProjectFlags, string[], CliContext>({
   docs: {
     brief: "show the logs of this folder's stack, or of some of its services",
-    fullDescription: "Shows the logs of all tasks together. Without --follow, the lines are sorted by time.",
+    fullDescription: `Shows the last two attempts of all tasks together, sorted by time. ${HISTORY_HELP}`,
   },
   parameters: {
     aliases: { ...LOG_ALIASES, p: "projectName" },
@@ -20,29 +25,36 @@ export const logs = buildCommand<LogFlags & ProjectFlags, string[], CliContext>(
     flags: { ...LOG_FLAGS, ...PROJECT_FLAGS },
   },
   async func(flags, ...names) {
-    const services = await findServices(this, flags, names);
-    const selection =
-      names.length === 0 ? { stack: services[0]?.stack ?? "" } : { services: services.map(({ id }) => id).join(",") };
     await printLogs(this, flags, async (client, query, signal) => {
-      const messages = client.logs({ ...query, ...selection }, signal);
-      return flags.follow ? messages : sortedByTime(messages);
+      const target = await (names.length === 0 ? findStack(this, flags) : findNamed(this, flags, names));
+      return client.logs({ ...query, ...target }, signal);
     });
   },
 });
 
-async function* sortedByTime(messages: AsyncIterable<LogMessage>): AsyncGenerator<LogMessage> {
-  const lines: { readonly atMs: number; readonly message: LogMessage }[] = [];
-  const takeSorted = () =>
-    lines
-      .splice(0)
-      .sort((a, b) => a.atMs - b.atMs)
-      .map(({ message }) => message);
+/** Returns the folder's stack, if it is deployed or a node still has its logs. */
+async function findStack(context: CliContext, flags: ProjectFlags): Promise<LogTarget> {
   try {
-    for await (const message of messages) {
-      if (message.kind === "note") yield message;
-      else if (lines.push({ atMs: Date.parse(message.at), message }) >= MAX_SORTED_LINES) yield* takeSorted();
-    }
-  } finally {
-    yield* takeSorted();
+    const [service] = await findServices(context, flags, []);
+    return { stack: service?.stack ?? "" };
+  } catch (error) {
+    const stack = await findProject(context, flags);
+    return await findRemoved(await context.client(), error, stack === undefined ? [] : [{ stack }]);
   }
+}
+
+/** Returns the services with these short or full names, including removed ones of which a node still has logs. */
+async function findNamed(context: CliContext, flags: ProjectFlags, names: readonly string[]): Promise<LogTarget> {
+  const fullNames: string[] = [];
+  for (const name of names) {
+    try {
+      fullNames.push((await findService(context, flags, name)).name);
+    } catch (error) {
+      const stack = await findProject(context, flags);
+      const inStack = stack === undefined ? [] : [{ stack, services: `${stack}_${name}` }];
+      const byFullName = { ...(flags.projectName !== undefined && { stack: flags.projectName }), services: name };
+      fullNames.push((await findRemoved(await context.client(), error, [...inStack, byFullName])).services ?? name);
+    }
+  }
+  return { services: fullNames.join(",") };
 }

@@ -148,8 +148,16 @@ async function showEvents(this: CliContext, flags: EventFlags): Promise<void> {
   }
 }
 
-function renderEvent({ seq, at, type, message }: EventView): string {
-  return `${seq}  ${at}  ${type}  ${toSingleLine(message)}`;
+function renderEvent(event: EventView): string {
+  const { seq, at, type, message } = event;
+  return `${seq}  ${at}  ${type}  ${toSingleLine(`${message}${logsHint(event)}`)}`;
+}
+
+/** For the event of a crash, returns the command that shows the last lines of the crashed container. */
+function logsHint({ type, subject, data = {} }: EventView): string {
+  const { service, attempt } = data;
+  if (type !== "task.failed" || service === undefined || attempt === undefined) return "";
+  return `; its last lines: davit service logs ${service} --task ${subject.id.slice(0, 12)} --attempt ${attempt} --tail 50`;
 }
 
 /**

@@ -5,17 +5,23 @@ import type { PeerMeasurement } from "../../core/mesh/evaluate-peer.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { NodeTrafficStats } from "../../core/model/traffic-stats.ts";
 import type { Node } from "../../core/model/records.ts";
-import type { AgentLogLine, AgentRequest, ExecQuery, LogQuery } from "../../core/protocol/agent-api.ts";
+import type { AgentLogLine, AgentRequest, ExecQuery } from "../../core/protocol/agent-api.ts";
 import type { TaskStreamRequest } from "../../core/protocol/task-streams.ts";
 import type {
   InspectImageRequest,
   InspectImageResponse,
   ResolveImageResponse,
 } from "../../core/protocol/image-calls.ts";
+import type {
+  ListLogsRequest,
+  ListLogsResponse,
+  ReadLogsMessage,
+  ReadLogsRequest,
+} from "../../core/protocol/log-calls.ts";
 import type { AgentClient } from "./client.ts";
 import { openTaskStream } from "./task-streams.ts";
 
-/** Timeout for the state request. An agent that takes longer is hung, or its node is down. */
+/** Timeout for the state and the list of logs. An agent that takes longer is hung, or its node is down. */
 const STATE_TIMEOUT_MS = 10_000;
 /** Timeout for statistics requests. It is shorter than the usual scrape interval of metrics collectors. */
 const STATS_TIMEOUT_MS = 4_000;
@@ -33,8 +39,17 @@ export type AgentCalls = {
   logs(
     node: Node,
     taskId: string,
-    query: LogQuery,
-    onLine: (line: AgentLogLine) => void,
+    query: AgentRequest<"taskLogs">["query"],
+    onLine: (line: AgentLogLine) => unknown,
+    signal: AbortSignal,
+  ): Promise<void>;
+  /** Rejects with `not_found` if the agent is too old. */
+  listLogs(node: Node, request: ListLogsRequest): Promise<ListLogsResponse>;
+  /** Like `logs`, but reads the past lines of several logs, filtered and sorted. */
+  readLogs(
+    node: Node,
+    request: ReadLogsRequest,
+    onMessage: (message: ReadLogsMessage) => unknown,
     signal: AbortSignal,
   ): Promise<void>;
   /** Opens a duplex stream of exec frames (1 byte type, 4 bytes length, payload). */
@@ -67,6 +82,8 @@ export function createAgentCalls(client: AgentClient): AgentCalls {
     inspectImage: (node, json) => client.json(node, "inspectImage", { json }, IMAGE_TIMEOUT_MS.inspect),
     resolveImage: (node, image) => client.json(node, "resolveImage", { json: { image } }, IMAGE_TIMEOUT_MS.resolve),
     logs: (node, taskId, query, onLine, signal) => client.lines(node, "taskLogs", { taskId, query }, onLine, signal),
+    listLogs: (node, json) => client.json(node, "listLogs", { json }, STATE_TIMEOUT_MS),
+    readLogs: (node, json, onMessage, signal) => client.lines(node, "readLogs", { json }, onMessage, signal),
     exec: (node, taskId, query) => client.frames(node, "exec", { taskId, query }),
     taskStream: (node, taskId, request) => openTaskStream(client, node, taskId, request),
     dashboardTunnel: (node, host) => client.frames(node, "dashboardTunnel", { query: { host } }),

@@ -48,12 +48,15 @@ export type AgentClient = {
     request: AgentRequest<Name>,
     timeoutMs?: number,
   ): Promise<AgentResponse<Name>>;
-  /** Calls `onLine` for each line, in order. Resolves after the last line, or when `signal` aborts the stream. */
+  /**
+   * Calls `onLine` for each line, in order, and pauses while a promise that it returned is pending. Resolves after the
+   * last line, or when `signal` aborts the stream.
+   */
   lines<Name extends EndpointWith<"lines">>(
     node: Node,
     name: Name,
     request: AgentRequest<Name>,
-    onLine: (line: AgentLine<Name>) => void,
+    onLine: (line: AgentLine<Name>) => unknown,
     signal: AbortSignal,
   ): Promise<void>;
   /** Opens a duplex stream of exec frames. The caller must close it. */
@@ -239,7 +242,7 @@ async function readText(node: Node, response: IncomingMessage): Promise<string> 
 async function readLines(
   node: Node,
   response: IncomingMessage,
-  onLine: (line: string) => void,
+  onLine: (line: string) => unknown,
   signal: AbortSignal,
 ): Promise<void> {
   let buffered = "";
@@ -248,7 +251,10 @@ async function readLines(
       buffered += chunk;
       const lines = buffered.split("\n");
       buffered = lines.pop() ?? "";
-      for (const line of lines) if (line !== "") onLine(line);
+      for (const line of lines) {
+        const result = line === "" ? undefined : onLine(line);
+        if (result instanceof Promise) await result;
+      }
       if (buffered.length > MAX_LINE_CHARS)
         throw new DavitError("too_large", "cannot read the logs: a line is larger than 1 MiB");
     }

@@ -40,6 +40,7 @@ export function nodeAssignment(state: State, node: Node): NodeAssignment {
     subnet: node.subnet,
     addressPool: cluster.addressPool,
     leaseMs: LEASE_MS,
+    ...(cluster.logRetention === undefined ? {} : { logRetention: cluster.logRetention }),
   };
 }
 
@@ -66,6 +67,7 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     serviceName: spec.name,
     ...(spec.stack === undefined ? {} : { stack: spec.stack }),
     slot: task.slot,
+    ...(task.run === undefined ? {} : { run: task.run }),
     specVersion: task.specVersion,
     templateHash: version.templateHash,
     desired: task.desired,

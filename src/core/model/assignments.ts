@@ -3,6 +3,7 @@
 
 import type { Lineage } from "./data-history.ts";
 import type { NodeId, ServiceId, TaskId } from "./ids.ts";
+import type { LogRetention } from "./log-retention.ts";
 import type { DesiredState, HostPort, TaskStatus } from "./records.ts";
 import type { ContainerSpec, HealthSpec, HealthTimingField, ResourceSpec, RestartPolicy } from "./service-spec.ts";
 
@@ -14,6 +15,8 @@ export type TaskAssignment = {
   readonly serviceName: string;
   readonly stack?: string;
   readonly slot: number;
+  /** The number of the job run. It labels the task's logs after the coordinator has deleted the task. */
+  readonly run?: number;
   readonly specVersion: number;
   readonly templateHash: string;
   /**
@@ -108,6 +111,8 @@ export type NodeAssignment = {
   readonly subnet: string;
   readonly addressPool: string;
   readonly leaseMs: number;
+  /** Absent if the cluster uses the default. */
+  readonly logRetention?: LogRetention;
 };
 
 /** Registry logins. One section, with the key "logins". The agent keeps it in memory and on tmpfs, never on disk. */

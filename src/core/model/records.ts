@@ -35,6 +35,7 @@ import type { StagingLeftover } from "./staging-volume.ts";
 import type { DashboardSettings, Invitation } from "./dashboard.ts";
 import type { UncheckedHost, VolumePin } from "./volume-pin.ts";
 import type { VolumeTransfer } from "./volume-transfer.ts";
+import type { LogRetention } from "./log-retention.ts";
 
 export type Cluster = {
   readonly id: ClusterId;
@@ -48,6 +49,8 @@ export type Cluster = {
   readonly encryption?: "wireguard" | "off";
   /** UDP port of the mesh on every node (default: DEFAULT_MESH_PORT). Cannot be changed later. */
   readonly meshPort?: number;
+  /** The limits on the logs of removed containers (default: DEFAULT_LOG_RETENTION). */
+  readonly logRetention?: LogRetention;
   /** The versions of the serverless function runtime that the nodes reported at the last check, sorted. */
   readonly functionRuntimes?: readonly string[];
   /**

@@ -16,6 +16,7 @@ import type {
   ResolveImageRequest,
   ResolveImageResponse,
 } from "./image-calls.ts";
+import type { ListLogsRequest, ListLogsResponse, ReadLogsMessage, ReadLogsRequest } from "./log-calls.ts";
 import type {
   ActivateRequest,
   ActivateResponse,
@@ -72,6 +73,8 @@ type Messages = {
     request: { taskId: string; query: LogQuery & { readonly attempt?: string } };
     lines: AgentLogLine;
   };
+  listLogs: { request: { json: ListLogsRequest }; json: ListLogsResponse };
+  readLogs: { request: { json: ReadLogsRequest }; lines: ReadLogsMessage };
   accessLog: { request: { query: LogQuery & { readonly service: string } }; lines: AgentLogLine };
   exec: { request: { taskId: string; query: ExecQuery }; frames: true };
   /** Starts the already created container of a `davit run` task, and stops it when the connection closes. */
@@ -129,6 +132,8 @@ type Route<Name extends AgentEndpoint> = {
 
 export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   taskLogs: { method: "GET", path: "/v1/tasks/{taskId}/logs", scope: "agent:logs" },
+  listLogs: { method: "POST", path: "/v1/logs/list", scope: "agent:logs" },
+  readLogs: { method: "POST", path: "/v1/logs/read", scope: "agent:logs" },
   accessLog: { method: "GET", path: "/v1/ingress/log", scope: "agent:logs" },
   exec: { method: "POST", path: "/v1/tasks/{taskId}/exec", scope: "agent:exec" },
   attach: { method: "POST", path: "/v1/tasks/{taskId}/attach", scope: "agent:exec" },

@@ -9,11 +9,13 @@ import type { DashboardTunnel } from "./dashboard-tunnel.ts";
 import type { NodeImages } from "../images/node-images.ts";
 import type { VolumeHost } from "../volumes/operation.ts";
 import type { VolumeStore } from "../volumes/store/volume-store.ts";
+import type { LogArchive } from "../logs/log-archive.ts";
 
 export type BulkContext = {
   readonly core: AgentCore;
   readonly images: NodeImages;
   readonly engine: ContainerEngine & AttachedContainers;
+  readonly logArchive: LogArchive;
   readonly volumes: EngineVolumes;
   readonly volumeHost: VolumeHost;
   readonly volumeStore: VolumeStore;

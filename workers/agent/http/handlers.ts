@@ -72,6 +72,15 @@ const HANDLERS: {
     format: "lines",
     handle: (context, { taskId, query }, response) => sendLogs(context, taskId, query, response),
   },
+  listLogs: {
+    format: "json",
+    handle: async (context, { json }) => await (await import("./log-search.ts")).listLogs(context, await json()),
+  },
+  readLogs: {
+    format: "lines",
+    handle: async (context, { json }, response) =>
+      await (await import("./log-search.ts")).sendSearchResults(context, await json(), response),
+  },
   accessLog: { format: "lines", handle: (_context, { query }, response) => sendAccessLog(query, response) },
   exec: {
     format: "frames",

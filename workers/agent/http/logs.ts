@@ -1,6 +1,6 @@
 // Streams a task's logs as JSON lines {stream, at, text, attempt}. Each restart of a task is a new attempt with its own
-// container. The request can name one attempt. Otherwise the logs of the newest attempt are sent, and with `follow`
-// also those of all later attempts.
+// container. The request can name one attempt. Otherwise the logs of the last two attempts are sent, and with `follow`
+// also those of all later attempts. This file reads only containers; log-search.ts also reads the archive.
 
 import type { ServerResponse } from "node:http";
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
@@ -9,7 +9,7 @@ import { asId } from "../../../src/core/model/ids.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { AgentLine, QueryReader } from "../../../src/core/protocol/agent-api.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
-import { exitReason } from "../plan/reasons.ts";
+import { oomKillLine } from "../logs/container-source.ts";
 import { attemptOf } from "../plan/types.ts";
 import type { ObservedContainer } from "../plan/types.ts";
 import type { BulkContext } from "./context.ts";
@@ -50,13 +50,8 @@ export async function sendLogs(
     ...(tail === undefined ? {} : { tail }),
     ...(since === undefined ? {} : { sinceMs: since }),
   };
-  // A serverless function is restarted if it hangs or runs out of memory. The reason is in the previous attempt's log,
-  // so that is sent too.
-  if (
-    container !== undefined &&
-    requestedAttempt === undefined &&
-    functionAssignmentOf(context, taskId) !== undefined
-  ) {
+  // The previous attempt shows why the task was restarted.
+  if (container !== undefined && requestedAttempt === undefined) {
     const previousContainer = containerOf(context, taskId, attemptOf(container) - 1);
     if (previousContainer !== undefined)
       await streamContainerLogs(context, previousContainer, { ...options, follow: false }, response, signal);
@@ -103,11 +98,15 @@ async function streamContainerLogs(
       attempt,
     );
   }
-  await writeLines(response, [...lines.end(), ...(await oomKillLine(context, container, options.sinceMs))], attempt);
+  await writeLines(
+    response,
+    [...lines.end(), ...(await readOomKillLine(context, container, options.sinceMs))],
+    attempt,
+  );
 }
 
 /** Returns an extra log line if the OOM killer ended a function. The function cannot log that reason itself. */
-async function oomKillLine(
+async function readOomKillLine(
   context: BulkContext,
   { id, labels }: ObservedContainer,
   sinceMs = 0,
@@ -115,15 +114,8 @@ async function oomKillLine(
   const assignment = functionAssignmentOf(context, labels["davit.task"]);
   if (assignment === undefined) return [];
   const inspected = await context.engine.inspectContainer(id).catch(() => undefined);
-  if (inspected?.oomKilled !== true || inspected.finishedAtMs === undefined || inspected.finishedAtMs <= sinceMs)
-    return [];
-  return [
-    {
-      stream: "stderr",
-      at: new Date(inspected.finishedAtMs).toISOString(),
-      text: `davit: ${exitReason(inspected, assignment)}`,
-    },
-  ];
+  const line = inspected && oomKillLine(inspected, assignment);
+  return line === undefined || Date.parse(line.at) <= sinceMs ? [] : [line];
 }
 
 /** Returns the task's assignment if the task belongs to a function, and undefined otherwise. */
@@ -156,8 +148,11 @@ export function startJsonLines(response: ServerResponse): AbortSignal {
 export async function writeWithBackpressure(response: ServerResponse, text: string): Promise<void> {
   if (response.destroyed || response.write(text)) return;
   await new Promise<void>((resolve) => {
-    response.once("drain", resolve);
-    response.once("close", resolve);
+    const onReady = (): void => {
+      response.off("drain", onReady).off("close", onReady);
+      resolve();
+    };
+    response.on("drain", onReady).on("close", onReady);
   });
 }
 

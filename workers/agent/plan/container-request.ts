@@ -22,6 +22,8 @@ export function containerRequest(input: PlanInput, assignment: TaskAssignment, a
         : { "davit.stack": assignment.stack, "com.docker.stack.namespace": assignment.stack }),
       "davit.task": assignment.taskId,
       "davit.slot": String(assignment.slot),
+      ...(assignment.run === undefined ? {} : { "davit.run": String(assignment.run) }),
+      ...(assignment.isOneOff === true ? { "davit.one-off": "1" } : {}),
       "davit.version": String(assignment.specVersion),
       "davit.attempt": String(attempt),
       [ADDRESS_LABEL]: assignment.address,

@@ -437,7 +437,7 @@ function currentContainer(run: TaskRun, containers: readonly ObservedContainer[]
 
 /**
  * Returns the stopped containers of earlier attempts that can be removed. The newest `keep` containers are not
- * returned, because removing a container also removes its logs.
+ * returned, so that the last failure can still be examined with Docker.
  */
 function oldContainers(
   run: TaskRun,

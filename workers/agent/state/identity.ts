@@ -7,6 +7,7 @@ import { CONFIG_DIRECTORY } from "./config-store.ts";
 import { SECRET_DIRECTORY } from "./secret-store.ts";
 import { ROUTES_FILE } from "./routes-store.ts";
 import type { AgentDisk } from "./disk.ts";
+import { ARCHIVE_DIRECTORY } from "../logs/archive-files.ts";
 
 const IDENTITY_FILE = "identity.json";
 /** The state files that belong to one node of one cluster. */
@@ -30,7 +31,7 @@ export async function claimState(disk: AgentDisk, config: NodeConfig, log: Log):
   if (storedIdentity === identity) return;
   if (storedIdentity !== undefined) {
     log.warn("deleting the state of an earlier join", { node: config.nodeId });
-    for (const name of STATE_FILES) await disk.remove(name);
+    for (const name of [...STATE_FILES, ARCHIVE_DIRECTORY]) await disk.remove(name);
     for (const directory of [CONFIG_DIRECTORY, SECRET_DIRECTORY])
       for (const name of await disk.list(directory)) await disk.remove(`${directory}/${name}`);
   }

@@ -32,6 +32,7 @@ import {
 } from "../plan/types.ts";
 import type { EngineView } from "./engine-view.ts";
 import { execute, type ExecuteContext } from "./execute.ts";
+import { LogSaver, type LogStore } from "./log-saver.ts";
 import type { Prober } from "./prober.ts";
 import { StatusRecorder } from "./status-recorder.ts";
 
@@ -70,6 +71,7 @@ export type ReconcilerContext = {
   readonly fetchImage?: ExecuteContext["fetchImage"];
   /** Called before a task's container starts. Checks that the task may use its volumes, and records that use. */
   readonly admitTask?: ((volumes: TaskAssignment["volumes"]) => Promise<void>) | undefined;
+  readonly logStore?: LogStore | undefined;
   /** Called when Docker stops responding. No operation is started until `resume`. */
   readonly onEngineLost: (reason: string) => void;
   readonly onStatuses: (changed: readonly TaskStatus[], removed: readonly TaskId[]) => void;
@@ -79,6 +81,7 @@ export type ReconcilerContext = {
 export class Reconciler {
   readonly #context: ReconcilerContext;
   readonly #recorder: StatusRecorder;
+  readonly #logSaver: LogSaver | undefined;
   readonly #operationsBySubject = new Map<string, Operation>();
   readonly #runningByPool: Record<Pool, number> = { inspect: 0, change: 0, pull: 0, start: 0, hook: 0, stop: 0 };
   /** The last connection count of each draining task. */
@@ -95,6 +98,8 @@ export class Reconciler {
       ...context,
       serviceOf: (taskId) => context.assignments.tasks.get(taskId)?.serviceName,
     });
+    const { logStore: store, clock, log } = context;
+    this.#logSaver = store && new LogSaver({ store, clock, log, onChange: () => this.wake() });
   }
 
   /** Descriptions of the operations in progress. */
@@ -132,8 +137,9 @@ export class Reconciler {
   }
 
   #reconcile(): void {
-    const { prober } = this.#context;
+    const { prober, view } = this.#context;
     const input = this.#buildPlanInput();
+    this.#logSaver?.update(input.node, (id) => view.container(id) !== undefined);
     const plan = planAgent(input);
     this.#record(plan.runs, plan.removedTaskIds);
     prober.sync(plan.probes);
@@ -192,11 +198,21 @@ export class Reconciler {
   #startWithinLimits(operations: readonly Operation[]): readonly Operation[] {
     const deferredOperations: Operation[] = [];
     for (const operation of operations) {
-      if (this.#runningByPool[operation.pool] >= this.#context.limits[operation.pool])
-        deferredOperations.push(operation);
+      const isPoolFull = this.#runningByPool[operation.pool] >= this.#context.limits[operation.pool];
+      if (this.#waitsForLog(operation) || isPoolFull) deferredOperations.push(operation);
       else void this.#run(operation);
     }
     return deferredOperations;
+  }
+
+  /** Whether the operation removes a container whose log is still being saved. */
+  #waitsForLog(operation: Operation): boolean {
+    if (operation.kind !== "remove" || operation.taskId === undefined) return false;
+    const { view, assignments } = this.#context;
+    const container = view.container(operation.containerId);
+    return (
+      container !== undefined && this.#logSaver?.mayRemove(container, assignments.tasks.get(operation.taskId)) === false
+    );
   }
 
   async #run(operation: Operation): Promise<void> {

@@ -1,0 +1,43 @@
+// Turns a function that reports items through a callback into an iterator over batches of items. The function is paused
+// while a full batch waits, so a slow consumer slows down the source and memory use stays bounded.
+
+/** The caller must wait for the returned promise before it reports the next item. */
+export type OnItem<Item> = (item: Item) => Promise<void> | undefined;
+
+/** Log lines have at most 64 KiB, and usually about 100 bytes. */
+const MAX_BATCH_ITEMS = 500;
+
+/** Yields all items, and then throws if `read` has failed. `read` is aborted when the consumer stops. */
+export async function* toBatches<Item>(
+  read: (onItem: OnItem<Item>, signal: AbortSignal) => Promise<void>,
+  signal: AbortSignal,
+): AsyncGenerator<readonly Item[]> {
+  const stopped = new AbortController();
+  const items: Item[] = [];
+  let changed = Promise.withResolvers<void>();
+  let taken = Promise.withResolvers<void>();
+  let hasEnded = false;
+  const onItem: OnItem<Item> = (item) => {
+    changed.resolve();
+    return items.push(item) < MAX_BATCH_ITEMS ? undefined : taken.promise;
+  };
+  const onEnd = (): void => {
+    hasEnded = true;
+    changed.resolve();
+  };
+  const reading = read(onItem, AbortSignal.any([signal, stopped.signal]));
+  reading.then(onEnd, onEnd);
+  try {
+    for (;;) {
+      if (items.length === 0 && hasEnded) return await reading;
+      if (items.length === 0) await changed.promise;
+      const batch = items.splice(0);
+      taken.resolve();
+      [changed, taken] = [Promise.withResolvers(), Promise.withResolvers()];
+      yield batch;
+    }
+  } finally {
+    stopped.abort();
+    taken.resolve();
+  }
+}

@@ -1,0 +1,85 @@
+// Asks the nodes which logs they have, and selects those that a request reads. For a node with an older agent, which
+// has no list and no archive, the logs are derived from the coordinator's tasks.
+
+import { stackOfScopes } from "../../auth/roles.ts";
+import type { LogNote } from "../../contract/tasks.ts";
+import { isLost } from "../../core/facts/nodes.ts";
+import {
+  type LogSelection,
+  needsAllNodes,
+  type NodeLog,
+  recentTaskLogs,
+  selectedTaskLogs,
+  selectLogs,
+  toNodeLog,
+} from "../../core/logs/select-logs.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import type { Node } from "../../core/model/records.ts";
+import type { Actor } from "../context.ts";
+import type { ApiDependencies } from "../dependencies.ts";
+import { optionalField } from "../view-helpers.ts";
+
+/** A node's response. For `listed`, `nowMs` is the node's time when it made the list. */
+export type NodeListing = { readonly node: Node; readonly logs: readonly NodeLog[] } & (
+  | { readonly kind: "listed"; readonly nowMs: number }
+  | { readonly kind: "oldAgent" }
+  | { readonly kind: "failed"; readonly reason: string }
+);
+
+export type FoundLogs = {
+  readonly listings: readonly NodeListing[];
+  readonly logs: readonly NodeLog[];
+  /** Explains why logs may be missing. */
+  readonly notes: readonly LogNote[];
+};
+
+export async function findLogs(deps: ApiDependencies, actor: Actor, selection: LogSelection): Promise<FoundLogs> {
+  const { state } = deps.backend.world();
+  const asksAllNodes = needsAllNodes(state, selection);
+  const taskLogs = (selection.isHistory ? selectedTaskLogs : recentTaskLogs)(state, selection);
+  const nodes = [...state.node.values()].filter(
+    ({ id }) => asksAllNodes || taskLogs.some(({ node }) => node.id === id),
+  );
+  const listings = await Promise.all(nodes.map((node) => listLogs(deps, node, selection, taskLogs)));
+  const listed = listings.flatMap(({ logs }) => logs);
+  const selected = selectLogs(deps.backend.world().state, selection, listed);
+  const stack = stackOfScopes(actor.scopes);
+  const logs = selected.filter((log) => stack === undefined || log.stack === stack || state.task.has(log.taskId));
+  const notes = listings.flatMap((listing) => warningOf(listing, asksAllNodes || selection.isHistory) ?? []);
+  if (logs.length < selected.length)
+    notes.push({ message: `this token is for the stack ${stack}, so it cannot read deleted tasks of other stacks` });
+  return { listings, logs, notes };
+}
+
+async function listLogs(
+  { backend }: ApiDependencies,
+  node: Node,
+  { stack, services }: LogSelection,
+  taskLogs: readonly NodeLog[],
+): Promise<NodeListing> {
+  if (isLost(backend.world(), node.id)) return { kind: "failed", node, logs: [], reason: "the node is down" };
+  try {
+    const request = { ...optionalField("stack", stack), ...optionalField("services", services) };
+    const { nowMs, logs } = await backend.listLogs(node.id, request);
+    const { state } = backend.world();
+    return { kind: "listed", node, nowMs, logs: logs.map((log) => toNodeLog(state, node, log)) };
+  } catch (error) {
+    if (!(error instanceof DavitError) || error.code !== "not_found")
+      return { kind: "failed", node, logs: [], reason: reasonOf(error) };
+    // An older agent keeps the containers of the current and the previous attempt.
+    const logs = taskLogs
+      .filter((log) => log.node.id === node.id)
+      .flatMap((log) => (log.attempt > 1 ? [{ ...log, attempt: log.attempt - 1 }, log] : [log]));
+    return { kind: "oldAgent", node, logs };
+  }
+}
+
+function warningOf(listing: NodeListing, needsArchive: boolean): LogNote | undefined {
+  const node = listing.node.name;
+  if (listing.kind === "failed") return { node, message: `logs of ${node} are missing: ${listing.reason}` };
+  if (listing.kind === "listed" || !needsArchive) return undefined;
+  return {
+    node,
+    message: `logs of removed containers on ${node} are missing: its agent is too old to keep them; run davit upgrade`,
+  };
+}

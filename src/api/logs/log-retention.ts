@@ -1,0 +1,14 @@
+// Handles the API endpoints for the limits on the logs that nodes keep of removed containers.
+
+import type * as contract from "../../contract/log-retention.ts";
+import { logRetentionOf, setLogRetention } from "../../core/commands/log-retention.ts";
+import { type Handlers, mutate } from "../bind.ts";
+import type { ApiDependencies } from "../dependencies.ts";
+
+export function logRetentionHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  return {
+    "GET /v1/log-retention": () => logRetentionOf(deps.backend.world().state),
+    "PATCH /v1/log-retention": async ({ body, actor }) =>
+      (await mutate(deps, actor, "logRetention.update", setLogRetention(body))).result,
+  };
+}

@@ -1,0 +1,110 @@
+// Defines the flags of the commands that show logs, and converts them to the API's query.
+
+import type { LogQuery } from "../../client/types.ts";
+import { compilePattern, toLogTime } from "../../core/logs/line-filter.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import { durationMs } from "../../core/model/duration.ts";
+
+export type LogFlags = {
+  readonly follow: boolean;
+  readonly tail?: number;
+  readonly since?: string;
+  readonly until?: string;
+  readonly grep?: string;
+  readonly ignoreCase?: boolean;
+  readonly all?: boolean;
+  readonly task?: string;
+  readonly attempt?: number;
+  readonly timestamps: boolean;
+  readonly json: boolean;
+  readonly noColor: boolean;
+  readonly noLogPrefix: boolean;
+};
+export type AccessLogFlags = Pick<LogFlags, keyof typeof ACCESS_LOG_FLAGS>;
+
+const textFlag = (placeholder: string, brief: string) =>
+  ({ kind: "parsed", parse: String, optional: true, brief, placeholder }) as const;
+
+export const ACCESS_LOG_FLAGS = {
+  follow: { kind: "boolean", brief: "follow the output until Ctrl-C", default: false },
+  tail: {
+    kind: "parsed",
+    parse: parseCount,
+    optional: true,
+    brief: "show only the last N lines of each task; 'all' shows every line",
+    placeholder: "N",
+  },
+  since: textFlag("TIME", "show only lines since this time, such as 10m (ten minutes ago) or 2026-01-31T12:00:00Z"),
+  timestamps: { kind: "boolean", brief: "show the time of each line", default: false },
+  noColor: { kind: "boolean", brief: "do not colour the names of tasks", default: false },
+  noLogPrefix: { kind: "boolean", brief: "do not show the names of tasks", default: false },
+  json: { kind: "boolean", brief: "print each line as JSON", default: false },
+} as const;
+export const ACCESS_LOG_ALIASES = { f: "follow", n: "tail", t: "timestamps" } as const;
+
+/** The flags of all commands that show the logs of containers. */
+export const LOG_FLAGS = {
+  ...ACCESS_LOG_FLAGS,
+  until: textFlag("TIME", "show only lines before this time, written as for --since"),
+  grep: textFlag("PATTERN", "show only lines that match this regular expression, such as 'error|fatal'"),
+  ignoreCase: { kind: "boolean", brief: "make --grep ignore upper and lower case", optional: true, withNegated: false },
+  all: { kind: "boolean", brief: "show all logs that the nodes keep", optional: true, withNegated: false },
+  task: textFlag("TASK", "show only this task: its full name, its ID or the start of its ID"),
+  attempt: {
+    kind: "parsed",
+    parse: parseAttempt,
+    optional: true,
+    brief: "show only this attempt; each restart of a task is a new attempt",
+    placeholder: "N",
+  },
+} as const;
+export const LOG_ALIASES = { ...ACCESS_LOG_ALIASES, i: "ignoreCase", a: "all" } as const;
+
+/** The part of the help that all these commands share. */
+export const HISTORY_HELP =
+  "With --since, --until, --grep, --task, --attempt or --all, it reads all logs that the nodes keep: earlier attempts, replaced versions, earlier runs of jobs, and sleeping or removed services. davit log-retention shows how long they are kept.";
+
+/** Whether the flags make the coordinator read all logs that the nodes keep. */
+export function readsHistory({ all, since, until, grep, task, attempt }: LogFlags): boolean {
+  return all === true || [since, until, grep, task, attempt].some((value) => value !== undefined);
+}
+
+/** Throws `invalid_input`. */
+export function toLogQuery(flags: LogFlags, nowMs: number): LogQuery {
+  const { follow, tail, since, until, grep, ignoreCase, all, task, attempt } = flags;
+  if (grep !== undefined) compilePattern(grep);
+  return {
+    follow,
+    ...(tail !== undefined && tail !== Infinity && { tail }),
+    ...(since !== undefined && { since: parseTime(since, nowMs) }),
+    ...(until !== undefined && { until: parseTime(until, nowMs) }),
+    ...(grep !== undefined && { grep }),
+    ...(ignoreCase === true && { ignoreCase }),
+    ...(all === true && { all }),
+    ...(task !== undefined && { task }),
+    ...(attempt !== undefined && { attempt }),
+  };
+}
+
+function parseCount(text: string): number {
+  if (text === "all") return Infinity;
+  if (!/^\d{1,7}$/.test(text)) throw new DavitError("invalid_input", `'${text}' is not a number of lines`);
+  return Number(text);
+}
+
+function parseAttempt(text: string): number {
+  if (!/^[1-9]\d{0,8}$/.test(text))
+    throw new DavitError("invalid_input", `'${text}' is not the number of an attempt; the first attempt is 1`);
+  return Number(text);
+}
+
+/** Converts a timestamp, or a duration such as "10m" for 10 minutes ago, to an ISO timestamp. */
+function parseTime(text: string, nowMs: number): string {
+  const agoMs = durationMs(text);
+  // Date.parse would read a bare number, such as a duration without its unit, as a month or a year.
+  const atMs = agoMs === undefined ? (/^\d{1,3}$/.test(text) ? NaN : Date.parse(text)) : Math.max(0, nowMs - agoMs);
+  if (Number.isNaN(atMs))
+    throw new DavitError("invalid_input", `'${text}' is not a time: write 2026-01-31T12:00:00Z, or 10m`);
+  // A time that --timestamps has printed keeps its nanoseconds.
+  return /\.\d{9}Z$/.test(text) ? toLogTime(text) : new Date(atMs).toISOString();
+}

@@ -1,0 +1,58 @@
+// Prints a log stream. Container output is passed through with its colours and escape sequences, as in `docker logs`;
+// all other text is sanitised. Notes, such as the name of an unreachable node, go to standard error.
+
+import type { DavitClient, LogQuery } from "../../client/types.ts";
+import type { LogLine, LogMessage } from "../../contract/tasks.ts";
+import { type CliContext, printInfo } from "../context.ts";
+import { paintFor } from "../render/color.ts";
+import { sanitize, toSafeJson } from "../render/sanitize.ts";
+import { type LogFlags, readsHistory, toLogQuery } from "./flags.ts";
+
+export type OpenLogStream = (
+  client: DavitClient,
+  query: LogQuery,
+  signal: AbortSignal,
+) => Promise<AsyncIterable<LogMessage>>;
+
+/**
+ * The origin of the log lines: a container's output, or the proxy's access log, which contains untrusted request data.
+ */
+type LogOrigin = "container" | "proxy";
+
+/** Prints log lines until the stream ends or the user presses Ctrl-C. */
+export async function printLogs(
+  context: CliContext,
+  flags: LogFlags,
+  openStream: OpenLogStream,
+  origin: LogOrigin = "container",
+): Promise<void> {
+  const query = toLogQuery(flags, context.nowMs());
+  const client = await context.client();
+  const abort = new AbortController();
+  const removeInterruptListener = context.onInterrupt(() => abort.abort());
+  try {
+    for await (const message of await openStream(client, query, abort.signal))
+      printLogMessage(context, message, flags, origin);
+  } catch (error) {
+    if (!abort.signal.aborted) throw error;
+  } finally {
+    removeInterruptListener();
+  }
+}
+
+function printLogMessage(context: CliContext, message: LogMessage, flags: LogFlags, origin: LogOrigin): void {
+  if (flags.json) return void context.process.stdout.write(`${toSafeJson(message)}\n`);
+  if (message.kind === "note")
+    return printInfo(context, `davit: ${message.node === undefined ? "" : "warning: "}${message.message}`);
+  const paint = paintFor(context.hasColor[message.stream] && !flags.noColor);
+  const prefix = flags.noLogPrefix ? "" : `${paint("quiet", sanitize(labelOf(message, flags)))} `;
+  const text = origin === "container" ? message.text : sanitize(message.text);
+  const line = `${prefix}${flags.timestamps ? `${sanitize(message.at)} ` : ""}${text}\n`;
+  context.terminal.write(message.stream, new TextEncoder().encode(line));
+}
+
+/** Names the version and the attempt if the output can mix several: in the history, and after a restart. */
+function labelOf({ task, node, version, attempt }: LogLine, flags: LogFlags): string {
+  const isDetailed = attempt !== undefined && (attempt > 1 || readsHistory(flags));
+  return `${task}@${node}${isDetailed ? ` (v${version}, attempt ${attempt})` : ""} |`;
+}

@@ -1,0 +1,34 @@
+// Finds the logs of services, stacks and tasks that the coordinator has deleted. Only the nodes still know their names.
+
+import type { DavitClient } from "../../client/types.ts";
+import { DavitError } from "../../core/model/errors.ts";
+
+/** Parameters of `GET /v1/logs`. */
+export type LogTarget = { readonly stack?: string; readonly services?: string; readonly task?: string };
+
+/**
+ * Handles the error of a lookup by name. If it is `not_found`, returns the first candidate of which a node has logs.
+ * Otherwise, or if there is none, throws the error.
+ */
+export async function findRemoved(
+  client: DavitClient,
+  error: unknown,
+  candidates: readonly LogTarget[],
+): Promise<LogTarget> {
+  if (!(error instanceof DavitError) || error.code !== "not_found") throw error;
+  for (const candidate of candidates) {
+    // The coordinator refuses an unknown service, and one of an earlier release refuses the request.
+    const messages = await Array.fromAsync(client.logs({ ...candidate, all: true, last: 1 })).catch(() => []);
+    if (messages.some(({ kind }) => kind === "line")) return candidate;
+  }
+  const lostNodes = (await client("GET /v1/nodes"))
+    .filter(({ presence }) => presence === "lost")
+    .map(({ name }) => name);
+  if (lostNodes.length === 0) throw error;
+  const warning = `if it was removed, its logs may be on a node that is down: ${lostNodes.join(", ")}`;
+  throw new DavitError(
+    "not_found",
+    `${error.message} (${warning})`,
+    error.hint === undefined ? {} : { hint: error.hint },
+  );
+}

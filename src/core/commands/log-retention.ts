@@ -1,0 +1,36 @@
+// Defines the command that changes how long and how much the nodes keep of the logs of removed containers. Pure.
+
+import { invariant } from "../model/invariant.ts";
+import { DEFAULT_LOG_RETENTION, keepsLogs, type LogRetention } from "../model/log-retention.ts";
+import type { State } from "../model/world.ts";
+import { describeSize } from "../protocol/sizes.ts";
+import { ChangeSet } from "./change-set.ts";
+import type { Command } from "./command.ts";
+
+export function logRetentionOf(state: State): LogRetention {
+  const [cluster] = state.cluster.values();
+  return cluster?.logRetention ?? DEFAULT_LOG_RETENTION;
+}
+
+/** Changes the given limits and keeps the others. */
+export function setLogRetention(limits: Partial<LogRetention>): Command<LogRetention> {
+  return (state) => {
+    const [cluster] = state.cluster.values();
+    invariant(cluster !== undefined, "the cluster record is missing");
+    const before = logRetentionOf(state);
+    const logRetention = { ...before, ...limits };
+    const changeSet = new ChangeSet();
+    if (logRetention.maxAgeMs === before.maxAgeMs && logRetention.maxBytes === before.maxBytes)
+      return changeSet.finish(before);
+    changeSet.change({ op: "put", kind: "cluster", record: { ...cluster, logRetention } });
+    const hours = Number((logRetention.maxAgeMs / 3_600_000).toFixed(3));
+    changeSet.event({
+      type: "cluster.log_retention_changed",
+      subject: { kind: "cluster", id: cluster.id, name: cluster.name },
+      message: keepsLogs(logRetention)
+        ? `nodes keep the logs of removed containers for ${hours} h, at most ${describeSize(logRetention.maxBytes)} each`
+        : "nodes keep no logs of removed containers",
+    });
+    return changeSet.finish(logRetention);
+  };
+}

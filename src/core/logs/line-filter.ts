@@ -1,0 +1,43 @@
+// Defines the time format of log lines and the pattern of `--grep`, so that nodes and the coordinator filter alike.
+// Pure.
+
+import { DavitError, reasonOf } from "../model/errors.ts";
+import type { LineFilter } from "../protocol/log-calls.ts";
+
+/** The length of a time such as 2026-01-31T12:00:00.000000000Z. */
+export const LOG_TIME_LENGTH = 30;
+
+/**
+ * Converts an ISO 8601 time, or milliseconds since 1970, to Docker's format: UTC with nine decimals. Times in this
+ * format can be compared as strings.
+ */
+export function toLogTime(time: string | number): string {
+  if (typeof time === "string" && time.length === LOG_TIME_LENGTH && time.endsWith("Z")) return time;
+  // oxlint-disable-next-line no-restricted-globals -- This converts a given time and does not read the clock.
+  const inUtc = new Date(time).toISOString();
+  const decimals = /\.(\d+)/.exec(typeof time === "string" ? time : inUtc)?.[1] ?? "";
+  return `${inUtc.slice(0, 19)}.${decimals.padEnd(9, "0").slice(0, 9)}Z`;
+}
+
+export function isInTimeRange(at: string, { since, until }: LineFilter): boolean {
+  return (since === undefined || at > since) && (until === undefined || at < until);
+}
+
+/**
+ * Throws `invalid_input` if the pattern is not a regular expression. Matching can take very long, so run the result
+ * only in a process that can be killed.
+ */
+export function compilePattern(grep: string, ignoreCase = false): RegExp {
+  try {
+    return new RegExp(grep, ignoreCase ? "i" : "");
+  } catch (cause) {
+    const reason = reasonOf(cause).replace(/^Invalid regular expression: /, "");
+    throw new DavitError("invalid_input", `cannot search the logs: '${grep}' is not a regular expression: ${reason}`, {
+      hint: String.raw`to search for one of the characters ( ) [ ] { } * + ? . | ^ $ \ itself, write a backslash before it`,
+    });
+  }
+}
+
+/** A search is stopped if one batch of lines takes this long. An ordinary pattern needs milliseconds. */
+export const MATCH_TIMEOUT_MS = 20_000;
+export const SLOW_PATTERN_REASON = `the pattern needs more than ${MATCH_TIMEOUT_MS / 1_000} s for a few lines; use a simpler one, with fewer * and +`;

@@ -1,0 +1,133 @@
+// Merges sorted logs into one sequence that is sorted by time, and applies the limits `tail` and `last`. Lines travel
+// in batches, because awaiting each line would take longer than searching it. A node merges the logs of its containers
+// with this code, and the coordinator merges the responses of the nodes. Pure.
+
+import type { AttemptLog, LineLimits } from "../protocol/log-calls.ts";
+import { toLogTime } from "./line-filter.ts";
+
+type Timed = { readonly at: string };
+
+/** A sorted sequence of lines. It is opened only when the merge reaches `notBefore`, so few are open at once. */
+export type LineSource<Line> = {
+  readonly notBefore: string;
+  readonly open: () => AsyncIterable<readonly Line[]>;
+};
+
+/** Reads one log. With `tail`, it may leave out all but that many of the newest lines that pass its filter. */
+export type ReadLog<Line> = (log: AttemptLog, tail: number | undefined) => AsyncIterable<readonly Line[]>;
+
+/** Docker can record a container's start some time after its first line, especially on a busy host. */
+const START_MARGIN_MS = 60_000;
+
+type OpenSource<Line> = { readonly batches: AsyncIterator<readonly Line[]>; lines: readonly Line[] };
+
+/** Yields the lines of all logs, sorted by time and limited. */
+export async function* mergeLogs<Line extends Timed>(
+  logs: readonly AttemptLog[],
+  read: ReadLog<Line>,
+  { tail, last }: LineLimits,
+): AsyncGenerator<readonly Line[]> {
+  const notBefore = (group: readonly AttemptLog[]): string =>
+    toLogTime(group.reduce((minMs, log) => Math.min(minMs, log.startedAtMs), Infinity) - START_MARGIN_MS);
+  if (tail === undefined && last !== undefined) return yield await newestLines(logs, read, last);
+  const sources: readonly LineSource<Line>[] =
+    tail === undefined
+      ? logs.map((log) => ({ notBefore: notBefore([log]), open: () => read(log, undefined) }))
+      : [...Map.groupBy(logs, (log) => log.taskId).values()].map((attempts) => ({
+          notBefore: notBefore(attempts),
+          async *open() {
+            yield await newestLines(attempts, read, tail);
+          },
+        }));
+  yield* limitToLast(mergeByTime(sources), last);
+}
+
+/** Reads the newest logs first, and skips archived logs that end before the lines that were found. */
+async function newestLines<Line extends Timed>(
+  logs: readonly AttemptLog[],
+  read: ReadLog<Line>,
+  count: number,
+): Promise<readonly Line[]> {
+  const endMs = (log: AttemptLog): number => log.lastLineAtMs ?? Number.MAX_SAFE_INTEGER;
+  let newest: readonly Line[] = [];
+  for (const log of logs.toSorted((a, b) => endMs(b) - endMs(a))) {
+    const [oldest] = newest;
+    const isFull = oldest !== undefined && newest.length === count;
+    if (isFull && log.lastLineAtMs !== undefined && toLogTime(log.lastLineAtMs + 1) <= oldest.at) break;
+    newest = lastOf([...(await lastLines(read(log, count), count)), ...newest].sort(byTime), count);
+  }
+  return newest;
+}
+
+/** Passes the batches on, or with `last` only that many of the newest lines. */
+export async function* limitToLast<Line>(
+  batches: AsyncIterable<readonly Line[]>,
+  last: number | undefined,
+): AsyncGenerator<readonly Line[]> {
+  if (last === undefined) yield* batches;
+  else yield await lastLines(batches, last);
+}
+
+async function lastLines<Line>(batches: AsyncIterable<readonly Line[]>, count: number): Promise<readonly Line[]> {
+  let lines: Line[] = [];
+  for await (const batch of batches) {
+    for (const line of batch) lines.push(line);
+    if (lines.length > 2 * count) lines = lastOf(lines, count);
+  }
+  return lastOf(lines, count);
+}
+
+function lastOf<Line>(lines: readonly Line[], count: number): Line[] {
+  return lines.slice(Math.max(0, lines.length - count));
+}
+
+/** Holds one batch of each open source. It yields the lines up to the time that every source has reached. */
+export async function* mergeByTime<Line extends Timed>(
+  sources: readonly LineSource<Line>[],
+): AsyncGenerator<readonly Line[]> {
+  const waiting = sources.toSorted((a, b) => compare(b.notBefore, a.notBefore));
+  let open: OpenSource<Line>[] = [];
+  try {
+    while (open.length > 0 || waiting.length > 0) {
+      const [reached = ""] = open.flatMap(({ lines }) => lines.at(-1)?.at ?? []).sort();
+      const next = waiting.at(-1);
+      if (next !== undefined && (open.length === 0 || next.notBefore <= reached)) {
+        const due = takeDue(waiting, next.notBefore);
+        open.push(...due.map((source) => ({ batches: source.open()[Symbol.asyncIterator](), lines: [] })));
+      } else yield open.flatMap((source) => takeUpTo(source, reached)).sort(byTime);
+      await Promise.all(open.map(refill));
+      open = open.filter(({ lines }) => lines.length > 0);
+    }
+  } finally {
+    await Promise.all(open.map(async ({ batches }) => await batches.return?.()));
+  }
+}
+
+/** Removes the sources that start at this time from the end of the list. They are opened together. */
+function takeDue<Line>(waiting: LineSource<Line>[], at: string): readonly LineSource<Line>[] {
+  return waiting.splice(waiting.findLastIndex(({ notBefore }) => notBefore > at) + 1);
+}
+
+/** Fetches the next lines if none are left. Afterwards, a source without lines has ended. */
+async function refill<Line>(source: OpenSource<Line>): Promise<void> {
+  while (source.lines.length === 0) {
+    const next = await source.batches.next();
+    if (next.done === true) return;
+    source.lines = next.value;
+  }
+}
+
+function takeUpTo<Line extends Timed>(source: OpenSource<Line>, at: string): readonly Line[] {
+  const count = source.lines.findLastIndex((line) => line.at <= at) + 1;
+  const taken = source.lines.slice(0, count);
+  source.lines = source.lines.slice(count);
+  return taken;
+}
+
+function byTime(a: Timed, b: Timed): number {
+  return compare(a.at, b.at);
+}
+
+function compare(a: string, b: string): number {
+  return a < b ? -1 : a > b ? 1 : 0;
+}

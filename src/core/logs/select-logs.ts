@@ -1,0 +1,144 @@
+// Decides which logs a request for logs reads, and which nodes it asks. Nodes also keep logs of tasks and services
+// that the coordinator has deleted, so the rules use the descriptions that the nodes send. Pure.
+
+import { isPresent } from "../facts/tasks.ts";
+import type { Node, Service, Task } from "../model/records.ts";
+import { type State, versionKey } from "../model/world.ts";
+import type { AttemptLog } from "../protocol/log-calls.ts";
+
+/** A log must match every field that is set. */
+export type LogSelection = {
+  readonly stack?: string;
+  /** Full names. A name also selects the logs of removed services that had it. */
+  readonly services?: readonly string[];
+  /** Names of a task, its ID or the start of its ID. */
+  readonly taskRefs: readonly string[];
+  /** Run numbers start again when a job is created anew, so an existing job is also identified by its ID. */
+  readonly run?: { readonly serviceId?: string; readonly number: number };
+  readonly attempt?: number;
+  /** Selects all logs that the nodes keep. Otherwise, only the last attempts of the newest tasks are selected. */
+  readonly isHistory: boolean;
+};
+
+/** A log with its node and the name of its task. */
+export type NodeLog = AttemptLog & { readonly node: Node; readonly task: string };
+
+/** The current attempt, and the one before it, which shows why the task was restarted. */
+const RECENT_ATTEMPTS = 2;
+
+export function toNodeLog(state: State, node: Node, log: AttemptLog): NodeLog {
+  // Containers that older agents created have no label with the run.
+  const run = log.run ?? state.task.get(log.taskId)?.run;
+  const task = `${log.service}${run === undefined ? "" : `.run-${run}`}.${log.slot === 0 ? node.name : log.slot}`;
+  return { ...log, ...(run !== undefined && { run }), node, task };
+}
+
+/** Describes the log of a task's current attempt from the coordinator's records. Undefined if it has no node. */
+export function currentLogOf(state: State, task: Task): NodeLog | undefined {
+  const node = state.node.get(task.nodeId ?? "");
+  const spec = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec;
+  const service = state.service.get(task.serviceId) ?? spec;
+  if (node === undefined || service === undefined) return undefined;
+  return toNodeLog(state, node, {
+    service: service.name,
+    serviceId: task.serviceId,
+    ...(service.stack !== undefined && { stack: service.stack }),
+    taskId: task.id,
+    slot: task.slot,
+    version: task.specVersion,
+    attempt: state.taskStatus.get(task.id)?.attempt ?? 1,
+    startedAtMs: task.createdAtMs,
+  });
+}
+
+/** Whether the log belongs to a selected task. Containers of `davit run` are selected only by name. */
+export function isOfSelectedTask(state: State, selection: LogSelection, log: NodeLog): boolean {
+  const { stack, services, taskRefs, run } = selection;
+  const isNamed = services !== undefined || taskRefs.length > 0;
+  return (
+    (isNamed || state.service.get(log.serviceId)?.oneOffOf === undefined) &&
+    (stack === undefined || log.stack === stack) &&
+    (services?.includes(log.service) ?? true) &&
+    taskRefs.every((ref) => log.task === ref || (ref.length >= 4 && log.taskId.startsWith(ref))) &&
+    (run === undefined || (log.serviceId === (run.serviceId ?? log.serviceId) && log.run === run.number))
+  );
+}
+
+/** Returns the current attempt's log of each selected task that its agent has reported on. */
+export function selectedTaskLogs(state: State, selection: LogSelection): readonly NodeLog[] {
+  return [...state.task.values()]
+    .filter((task) => state.taskStatus.has(task.id))
+    .flatMap((task) => currentLogOf(state, task) ?? [])
+    .filter((log) => isOfSelectedTask(state, selection, log));
+}
+
+/** Like `selectedTaskLogs`, but returns only the current tasks of each slot, or else its newest ended task. */
+export function recentTaskLogs(state: State, selection: LogSelection): readonly NodeLog[] {
+  return [...Map.groupBy(selectedTaskLogs(state, selection), slotKey).values()].flatMap((logs) => {
+    const current = logs.filter(({ taskId }) => isCurrentTask(state, taskId));
+    return current.length > 0 ? current : newest(logs);
+  });
+}
+
+export function isCurrentTask(state: State, taskId: string): boolean {
+  const task = state.task.get(taskId);
+  return task !== undefined && isPresent(state, task);
+}
+
+/** Whether the selection can include tasks that the coordinator has deleted. Their logs can be on any node. */
+export function needsAllNodes(state: State, selection: LogSelection): boolean {
+  if (selection.taskRefs.some((ref) => state.task.has(ref))) return false;
+  if (selection.isHistory) return true;
+  const names = selection.services ?? servicesOf(state, selection).map(({ name }) => name);
+  const namesWithTasks = new Set(selectedTaskLogs(state, selection).map(({ service }) => service));
+  return names.length === 0 || names.some((name) => !namesWithTasks.has(name));
+}
+
+/** Chooses among the logs that the nodes have listed. */
+export function selectLogs(state: State, selection: LogSelection, listed: readonly NodeLog[]): readonly NodeLog[] {
+  const logs = listed.filter(
+    (log) => isOfSelectedTask(state, selection, log) && log.attempt === (selection.attempt ?? log.attempt),
+  );
+  if (selection.isHistory) return logs;
+  const recent = recentTaskLogs(state, selection);
+  const taskIds = new Set([...recent, ...lastDeletedTasks(state, selection, logs, recent)].map(({ taskId }) => taskId));
+  return [...Map.groupBy(logs, ({ taskId }) => taskId)].flatMap(([taskId, attempts]) =>
+    taskIds.has(taskId) ? attempts.toSorted((a, b) => b.attempt - a.attempt).slice(0, RECENT_ATTEMPTS) : [],
+  );
+}
+
+/**
+ * Returns the last task of each slot, for services without tasks, such as sleeping ones. A removed service counts only
+ * if it is named or its whole stack is removed, and only if no new service has its name.
+ */
+function lastDeletedTasks(
+  state: State,
+  selection: LogSelection,
+  logs: readonly NodeLog[],
+  recent: readonly NodeLog[],
+): readonly NodeLog[] {
+  const services = servicesOf(state, selection);
+  const includesRemoved = selection.services !== undefined || (selection.stack !== undefined && services.length === 0);
+  return [...Map.groupBy(logs, ({ service }) => service)].flatMap(([name, ofName]) => {
+    if (recent.some(({ service }) => service === name)) return [];
+    const removedId = includesRemoved ? newest(ofName)[0]?.serviceId : undefined;
+    const serviceId = services.find((service) => service.name === name)?.id ?? removedId;
+    const ofService = ofName.filter((log) => log.serviceId === serviceId);
+    return [...Map.groupBy(ofService, slotKey).values()].flatMap((ofSlot) => newest(ofSlot));
+  });
+}
+
+function servicesOf(state: State, { stack }: LogSelection): readonly Service[] {
+  return [...state.service.values()].filter(
+    (service) => service.oneOffOf === undefined && (stack === undefined || service.stack === stack),
+  );
+}
+
+function slotKey({ serviceId, slot, node }: NodeLog): string {
+  return `${serviceId}/${slot === 0 ? node.id : slot}`;
+}
+
+/** Returns the log that started last, as a list with at most one entry. */
+function newest(logs: readonly NodeLog[]): readonly NodeLog[] {
+  return logs.toSorted((a, b) => b.startedAtMs - a.startedAtMs).slice(0, 1);
+}

@@ -1,0 +1,63 @@
+// Defines the two requests that read past log lines from a node. The coordinator first lists the logs that the node
+// has, chooses among them, and then reads those. A log belongs to one attempt of a task. It is either in the attempt's
+// container or, after the container was removed, in the node's archive. Pure.
+
+/** Describes the log of one attempt. The node knows all of this even if the coordinator has deleted the task. */
+export type AttemptLog = {
+  readonly service: string;
+  readonly serviceId: string;
+  readonly stack?: string;
+  readonly taskId: string;
+  readonly slot: number;
+  /** The number of the job run. */
+  readonly run?: number;
+  readonly version: number;
+  readonly attempt: number;
+  /** When the container started. Its first lines can be slightly older. */
+  readonly startedAtMs: number;
+  /** The time of the last line. Known only for archived logs. */
+  readonly lastLineAtMs?: number;
+};
+
+/** Identifies a log on its node. */
+export function logKey({ taskId, attempt }: Pick<AttemptLog, "taskId" | "attempt">): string {
+  return `${taskId}.${attempt}`;
+}
+
+/** `services` are full names. An absent field selects everything. */
+export type ListLogsRequest = { readonly stack?: string; readonly services?: readonly string[] };
+
+export type ListLogsResponse = {
+  /** The node's time. A stream that follows the logs reads past lines up to this time, and new lines from there. */
+  readonly nowMs: number;
+  readonly logs: readonly AttemptLog[];
+};
+
+/** `since` and `until` are exclusive, and have the format of `toLogTime`. */
+export type LineFilter = {
+  readonly since?: string;
+  readonly until?: string;
+  readonly grep?: string;
+  readonly ignoreCase?: boolean;
+};
+
+/** Limits on the lines that pass the filter: the newest `tail` of each task, and of those the newest `last`. */
+export type LineLimits = { readonly tail?: number; readonly last?: number };
+
+export type ReadLogsRequest = LineFilter &
+  LineLimits & {
+    readonly keys: readonly string[];
+    /** Set if `until` is the time of the list. The caller reads later lines by following, so `tail` may count them. */
+    readonly isUntilNow?: boolean;
+  };
+
+/** A line of the log with the key `key`. */
+export type KeyedLogLine = {
+  readonly key: string;
+  readonly stream: "stdout" | "stderr";
+  readonly at: string;
+  readonly text: string;
+};
+
+/** The response consists of log lines, sorted by time, and warnings about lines that could not be read. */
+export type ReadLogsMessage = KeyedLogLine | { readonly warning: string };

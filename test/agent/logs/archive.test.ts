@@ -1,0 +1,122 @@
+// Tests the node's archive of logs with real files and the real helper process: what is saved, what is deleted, and how
+// searches deal with damaged files and slow patterns.
+
+import { createHash } from "node:crypto";
+import { readdirSync, statSync, truncateSync, utimesSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { logKey, type ReadLogsRequest } from "../../../src/core/protocol/log-calls.ts";
+import { until } from "../../api/serving.ts";
+import { NodeLogs, type TimedText } from "../../fakes/node-logs.ts";
+
+const DAY_MS = 86_400_000;
+const logOf = (service: string, attempt = 1) => ({
+  service,
+  serviceId: "s",
+  taskId: service,
+  slot: 1,
+  version: 1,
+  attempt,
+});
+/** Lines that compress badly: each needs about 35 bytes. */
+const noise = (count: number): TimedText[] =>
+  Array.from({ length: count }, (_, index) => [1_000 + index, createHash("sha256").update(`${index}`).digest("hex")]);
+
+async function keysOf(node: NodeLogs): Promise<string[]> {
+  return (await node.list({})).logs.map(logKey).toSorted();
+}
+
+async function search(node: NodeLogs, request: Partial<ReadLogsRequest> = {}): Promise<string[]> {
+  const texts: string[] = [];
+  await node.read({ keys: await keysOf(node), ...request }, (one) =>
+    texts.push("text" in one ? one.text : one.warning),
+  );
+  return texts;
+}
+
+test("a long log is saved completely", async () => {
+  const node = new NodeLogs();
+  await node.remove(node.add(logOf("web"), noise(9_000)));
+  expect(await search(node)).toEqual(noise(9_000).map(([, text]) => text));
+  expect(readdirSync(node.directory)).toHaveLength(1);
+});
+
+test("of a log that exceeds the node's space, the last lines are kept, with a notice", async () => {
+  const node = new NodeLogs();
+  await node.configure({ maxAgeMs: DAY_MS, maxBytes: 100_000 });
+  await expect(node.remove(node.add(logOf("web"), noise(9_000)))).rejects.toThrow("only its last lines were saved");
+  const [notice, ...texts] = await search(node);
+  expect(notice).toMatch(/^davit: earlier lines were not kept/);
+  expect(texts).toEqual(
+    noise(9_000)
+      .slice(-1_000)
+      .map(([, text]) => text),
+  );
+  expect(readdirSync(node.directory)).toHaveLength(1);
+});
+
+test("logs are deleted after seven days, and files of an interrupted save after a minute", async () => {
+  const node = new NodeLogs();
+  await node.remove(node.add(logOf("web"), noise(1)));
+  const [file = ""] = readdirSync(node.directory);
+  writeFileSync(join(node.directory, `${file}.77.tmp`), "half a file");
+  expect(await search(node)).toHaveLength(1);
+  node.clock.stepWall(6.9 * DAY_MS);
+  await node.archive.prune();
+  expect(readdirSync(node.directory)).toEqual([file]);
+  node.clock.stepWall(0.2 * DAY_MS);
+  await node.clock.advance(60_000);
+  await until(() => readdirSync(node.directory).length === 0);
+});
+
+test("when space is short, the service that uses the most loses its oldest logs", async () => {
+  const node = new NodeLogs();
+  await node.remove(node.add(logOf("quiet"), noise(2)));
+  for (const attempt of [1, 2, 3]) await node.remove(node.add(logOf("loud", attempt), noise(900)));
+  const paths = readdirSync(node.directory)
+    .toSorted()
+    .map((file) => join(node.directory, file));
+  for (const [index, path] of paths.entries())
+    utimesSync(path, 0, Date.now() / 1_000 - (path.includes("quiet") ? 99 : 9 - index));
+  const { size } = statSync(paths[0] ?? "");
+  await node.configure({ maxAgeMs: DAY_MS, maxBytes: Math.round(2.5 * size) });
+  expect(await keysOf(node)).toEqual(["loud.2", "loud.3", "quiet.1"]);
+  node.freeBytes = 25 * size;
+  await node.archive.prune();
+  expect(await keysOf(node)).toEqual(["loud.3", "quiet.1"]);
+});
+
+test.each([
+  { maxAgeMs: 0, maxBytes: 1e9 },
+  { maxAgeMs: DAY_MS, maxBytes: 0 },
+])("the limits %j delete all logs and turn saving off", async (retention) => {
+  const node = new NodeLogs();
+  await node.remove(node.add(logOf("web", 1), noise(1)));
+  await node.configure(retention);
+  await node.remove(node.add(logOf("web", 2), noise(1)));
+  expect(readdirSync(node.directory)).toEqual([]);
+});
+
+test("the output of davit run is not saved", async () => {
+  const node = new NodeLogs();
+  await node.remove(node.add(logOf("web"), noise(1), { "davit.one-off": "1" }));
+  expect(await keysOf(node)).toEqual([]);
+});
+
+test("a damaged file causes a warning, and the other logs are still searched", async () => {
+  const node = new NodeLogs();
+  await node.remove(node.add(logOf("db"), noise(1)));
+  truncateSync(join(node.directory, readdirSync(node.directory)[0] ?? ""), 15);
+  await node.remove(node.add(logOf("web"), [[5, "still here"]]));
+  expect(await search(node)).toEqual([expect.stringMatching(/^cannot read the log of db, attempt 1: /), "still here"]);
+});
+
+test("a pattern that takes too long is stopped, and the agent's timers run meanwhile", async () => {
+  const node = new NodeLogs();
+  const lines = Array.from({ length: 900 }, (_, index): TimedText => [index, "a".repeat(200)]);
+  await node.remove(node.add(logOf("web"), lines));
+  let texts: string[] | undefined;
+  void search(node, { grep: "(a+)+(a+)+b" }).then((result) => (texts = result));
+  await until(() => (void node.clock.advance(5_000), texts !== undefined));
+  expect(texts).toEqual([expect.stringMatching(/^the search was stopped: .* use a simpler one/)]);
+});

@@ -1,0 +1,69 @@
+// Names and lists the files of the log archive, which holds one gzip file for each removed container. The name of a
+// file describes its log completely, so one rename adds a log, and no index can disagree with the files.
+
+import { readdir } from "node:fs/promises";
+import type { EngineContainer } from "../../../src/ports/container-engine.ts";
+import type { AttemptLog } from "../../../src/core/protocol/log-calls.ts";
+
+/** The archive's directory, inside the agent's state directory. */
+export const ARCHIVE_DIRECTORY = "logs";
+const EXTENSION = ".log.gz";
+
+export type ArchivedLog = AttemptLog & { readonly lastLineAtMs: number; readonly file: string };
+
+/** Describes a container's log from its labels. */
+export function logOfContainer({ labels, startedAtMs = 0 }: EngineContainer): AttemptLog {
+  const { "davit.stack": stack, "davit.run": run } = labels;
+  return {
+    service: labels["davit.service"] ?? "",
+    serviceId: labels["davit.service.id"] ?? "",
+    ...(stack !== undefined && { stack }),
+    taskId: labels["davit.task"] ?? "",
+    slot: Number(labels["davit.slot"] ?? 0),
+    ...(run !== undefined && { run: Number(run) }),
+    version: Number(labels["davit.version"] ?? 0),
+    attempt: Number(labels["davit.attempt"] ?? 1),
+    startedAtMs,
+  };
+}
+
+/** Names of services and stacks have at most 63 characters, so the result stays below the limit of 255. */
+export function archiveFileName(log: AttemptLog, lastLineAtMs: number): string {
+  const { service, stack = "", serviceId, taskId, slot, run = "", version, attempt, startedAtMs } = log;
+  const fields = [service, stack, serviceId, taskId, slot, run, version, attempt, startedAtMs, lastLineAtMs];
+  return `${fields.map((field) => encodeURIComponent(field)).join(",")}${EXTENSION}`;
+}
+
+/** Returns undefined for other files, such as one that is still being written. */
+export function parseArchiveFileName(file: string): ArchivedLog | undefined {
+  const match = /^([\w.-]+),([\w-]*),(\w+),(\w+),(\d+),(\d*),(\d+),(\d+),(\d+),(\d+)\.log\.gz$/.exec(file);
+  if (match === null) return undefined;
+  const [, service = "", stack = "", serviceId = "", taskId = "", slot, run, version, attempt, started, ended] = match;
+  return {
+    service,
+    serviceId,
+    ...(stack !== "" && { stack }),
+    taskId,
+    slot: Number(slot),
+    ...(run !== "" && { run: Number(run) }),
+    version: Number(version),
+    attempt: Number(attempt),
+    startedAtMs: Number(started),
+    lastLineAtMs: Number(ended),
+    file,
+  };
+}
+
+/** Returns the names of all files in the archive's directory. It does not exist until the first log is saved. */
+export async function listFiles(directory: string): Promise<readonly string[]> {
+  try {
+    return await readdir(directory);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") return [];
+    throw error;
+  }
+}
+
+export async function listArchive(directory: string): Promise<readonly ArchivedLog[]> {
+  return (await listFiles(directory)).flatMap((file) => parseArchiveFileName(file) ?? []);
+}

@@ -1,0 +1,37 @@
+// Reads the past lines of a container from the engine, in batches and with the time format of the archive.
+
+import { toLogTime } from "../../../src/core/logs/line-filter.ts";
+import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
+import { type LogLine, LogLineSplitter } from "../http/log-lines.ts";
+
+/** `finalLine` is a line from davit that follows the container's output, such as the reason for a kill. */
+export type ContainerSource = { readonly containerId: string; readonly tty: boolean; readonly finalLine?: LogLine };
+
+/** A batch is yielded when the engine has sent this many bytes for it. */
+const BATCH_BYTES = 64 * 1024;
+
+export async function* readContainerLines(
+  engine: Pick<ContainerEngine, "logs">,
+  { containerId, tty, finalLine }: ContainerSource,
+  options: { readonly tail?: number; readonly sinceMs?: number },
+  signal: AbortSignal,
+): AsyncGenerator<readonly LogLine[]> {
+  const splitter = new LogLineSplitter();
+  let previousAt = toLogTime(0);
+  // The engine's own error messages have no time.
+  const withTime = (line: LogLine): LogLine => {
+    if (!Number.isNaN(Date.parse(line.at))) previousAt = toLogTime(line.at);
+    return line.at === previousAt ? line : { ...line, at: previousAt };
+  };
+  let batch: LogLine[] = [];
+  let batchBytes = 0;
+  for await (const chunk of engine.logs(containerId, { ...options, follow: false, timestamps: true, tty }, signal)) {
+    for (const line of splitter.push(chunk)) batch.push(withTime(line));
+    batchBytes += chunk.bytes.length;
+    if (batchBytes < BATCH_BYTES) continue;
+    yield batch;
+    batch = [];
+    batchBytes = 0;
+  }
+  yield [...batch, ...[...splitter.end(), ...(finalLine === undefined ? [] : [finalLine])].map(withTime)];
+}

@@ -1,0 +1,28 @@
+// Collects what is needed to read a container's log. If the OOM killer ended a function, the log gets a last line with
+// that reason, because the function cannot write it.
+
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import { isFunction } from "../../../src/core/model/function.ts";
+import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
+import type { LogLine } from "../http/log-lines.ts";
+import { exitReason } from "../plan/reasons.ts";
+import type { ObservedContainer } from "../plan/types.ts";
+import type { ContainerSource } from "./container-lines.ts";
+
+export async function containerSource(
+  engine: ContainerEngine,
+  container: ObservedContainer,
+  assignment: TaskAssignment | undefined,
+): Promise<ContainerSource> {
+  const tty = (container.tty ?? (await engine.inspectContainer(container.id))?.tty) === true;
+  const finalLine = oomKillLine(container, assignment);
+  return { containerId: container.id, tty, ...(finalLine !== undefined && { finalLine }) };
+}
+
+export function oomKillLine(container: ObservedContainer, assignment: TaskAssignment | undefined): LogLine | undefined {
+  const { oomKilled, finishedAtMs } = container;
+  if (assignment === undefined || !isFunction(assignment.container)) return undefined;
+  if (oomKilled !== true || finishedAtMs === undefined) return undefined;
+  const at = new Date(finishedAtMs).toISOString();
+  return { stream: "stderr", at, text: `davit: ${exitReason(container, assignment)}` };
+}

@@ -1,0 +1,57 @@
+// Saves the log of a container that is about to be removed. The agent itself saves the last lines, which for most
+// containers are all lines. If there are more, a helper process replaces that file with the whole log. So the last
+// lines are kept even if the helper runs out of time or space.
+
+import { once } from "node:events";
+import { rm } from "node:fs/promises";
+import { join } from "node:path";
+import { text as readText } from "node:stream/consumers";
+import type { SerialQueue } from "../../../src/core/model/serial-queue.ts";
+import type { AttemptLog } from "../../../src/core/protocol/log-calls.ts";
+import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
+import type { LogLine } from "../http/log-lines.ts";
+import { archiveFileName } from "./archive-files.ts";
+import { temporaryPathOf, writeArchiveFile } from "./archive-format.ts";
+import { type ContainerSource, readContainerLines } from "./container-lines.ts";
+import { type HelperOptions, startHelper } from "./start-helper.ts";
+
+/** The number of entries that the agent reads itself. Reading many more would make its memory grow. */
+const TAIL_ENTRIES = 1_000;
+/** Docker stores a longer line as several entries of this size, and `tail` counts entries. */
+const ENTRY_BYTES = 16 * 1024;
+const INCOMPLETE_NOTICE = "davit: earlier lines were not kept, because the log was too large or too slow to save";
+
+export type SaveContext = HelperOptions & {
+  readonly engine: Pick<ContainerEngine, "logs">;
+  /** Runs one helper at a time, to limit the load when many containers are removed. */
+  readonly helperQueue: SerialQueue;
+  readonly maxBytes: number;
+  readonly signal: AbortSignal;
+};
+
+/** Saves nothing if the log is empty. */
+export async function saveLog(context: SaveContext, log: AttemptLog, source: ContainerSource): Promise<void> {
+  const { engine, directory, maxBytes, signal } = context;
+  const lines = (await Array.fromAsync(readContainerLines(engine, source, { tail: TAIL_ENTRIES }, signal))).flat();
+  const [firstLine] = lines;
+  if (firstLine === undefined) return;
+  const lastLineAt = lines.reduce((latest, { at }) => (at > latest ? at : latest), firstLine.at);
+  const path = join(directory, archiveFileName(log, Date.parse(lastLineAt)));
+  if (countEntries(lines) < TAIL_ENTRIES) return await writeArchiveFile(path, [lines], maxBytes);
+  await writeArchiveFile(path, [[{ stream: "stderr", at: firstLine.at, text: INCOMPLETE_NOTICE }], lines], maxBytes);
+  await context.helperQueue.run(() => saveWholeLog(context, source, path));
+}
+
+function countEntries(lines: readonly LogLine[]): number {
+  return lines.reduce((count, { text }) => count + 1 + Math.floor((Buffer.byteLength(text) + 1) / ENTRY_BYTES), 0);
+}
+
+async function saveWholeLog(context: SaveContext, source: ContainerSource, path: string): Promise<void> {
+  const { maxBytes, signal } = context;
+  signal.throwIfAborted();
+  const helper = startHelper(context, { kind: "save", source, path, maxBytes }, signal);
+  const [errorOutput] = await Promise.all([readText(helper.stderr), once(helper, "close")]);
+  if (helper.exitCode === 0) return;
+  await rm(temporaryPathOf(path, helper.pid ?? 0), { force: true });
+  throw new Error(`only its last lines were saved: ${errorOutput.trim() || "the helper process was killed"}`);
+}

@@ -1,0 +1,101 @@
+// Searches logs in containers and in the archive, and writes the matching lines sorted by time. It runs in the helper
+// process. A log that cannot be read causes a warning, and the search continues with the others.
+
+import { join } from "node:path";
+import { compilePattern, isInTimeRange } from "../../../src/core/logs/line-filter.ts";
+import { mergeLogs } from "../../../src/core/logs/merge-lines.ts";
+import { reasonOf } from "../../../src/core/model/errors.ts";
+import {
+  type AttemptLog,
+  type KeyedLogLine,
+  logKey,
+  type ReadLogsMessage,
+} from "../../../src/core/protocol/log-calls.ts";
+import { type ContainerEngine, EngineError } from "../../../src/ports/container-engine.ts";
+import type { LogLine } from "../http/log-lines.ts";
+import { type ArchivedLog, listArchive } from "./archive-files.ts";
+import { readArchiveFile } from "./archive-format.ts";
+import { type ContainerSource, readContainerLines } from "./container-lines.ts";
+import type { SearchJob } from "./start-helper.ts";
+
+/** The number of lines in one write. */
+const WRITE_BATCH_LINES = 1_000;
+
+export type SearchContext = {
+  readonly engine: Pick<ContainerEngine, "logs">;
+  readonly directory: string;
+  readonly write: (text: string) => Promise<void>;
+};
+
+export async function searchLogs(context: SearchContext, job: SearchJob): Promise<void> {
+  const { request, containers } = job;
+  const archivedKeys = new Set(request.keys).difference(new Set(containers.map(({ log }) => logKey(log))));
+  const archived = (await listArchive(context.directory)).filter((log) => archivedKeys.has(logKey(log)));
+  const search = new Search(context, job);
+  const logs = [...archived, ...containers.map(({ log }) => log)];
+  for await (const lines of mergeLogs(logs, (log, tail) => search.read(log, tail), request))
+    for (let start = 0; start < lines.length; start += WRITE_BATCH_LINES)
+      await context.write(toJsonLines(lines.slice(start, start + WRITE_BATCH_LINES)));
+}
+
+function toJsonLines(messages: readonly ReadLogsMessage[]): string {
+  return messages.map((message) => `${JSON.stringify(message)}\n`).join("");
+}
+
+class Search {
+  readonly #context: SearchContext;
+  readonly #job: SearchJob;
+  readonly #pattern: RegExp | undefined;
+
+  constructor(context: SearchContext, job: SearchJob) {
+    this.#context = context;
+    this.#job = job;
+    const { grep, ignoreCase } = job.request;
+    this.#pattern = grep === undefined ? undefined : compilePattern(grep, ignoreCase);
+  }
+
+  /** Yields the lines of one log that pass the filter. */
+  async *read(log: AttemptLog | ArchivedLog, tail: number | undefined): AsyncGenerator<readonly KeyedLogLine[]> {
+    const { request, containers } = this.#job;
+    const key = logKey(log);
+    const source = containers.find((container) => container.log === log)?.source;
+    try {
+      for await (const lines of source === undefined
+        ? this.#readArchived(log)
+        : this.#readContainer(log, source, tail)) {
+        // An empty line tells the agent that the search makes progress.
+        await this.#context.write("\n");
+        yield lines.filter(({ at }) => isInTimeRange(at, request)).map((line) => ({ key, ...line }));
+      }
+    } catch (error) {
+      const warning = `cannot read the log of ${log.service}, attempt ${log.attempt}: ${reasonOf(error)}`;
+      await this.#context.write(toJsonLines([{ warning }]));
+    }
+  }
+
+  async *#readArchived(log: AttemptLog | ArchivedLog): AsyncGenerator<readonly LogLine[]> {
+    const { directory } = this.#context;
+    const archived = "file" in log ? log : (await listArchive(directory)).find((one) => logKey(one) === logKey(log));
+    if (archived !== undefined) yield* readArchiveFile(join(directory, archived.file), this.#pattern);
+  }
+
+  async *#readContainer(
+    log: AttemptLog,
+    source: ContainerSource,
+    tail: number | undefined,
+  ): AsyncGenerator<readonly LogLine[]> {
+    const { since, isUntilNow, until } = this.#job.request;
+    const pattern = this.#pattern;
+    // The engine applies `tail` before any filter, so it can be used only if the filter keeps the newest lines.
+    const canUseTail = tail !== undefined && pattern === undefined && (until === undefined || isUntilNow === true);
+    const options = { ...(canUseTail && { tail }), ...(since !== undefined && { sinceMs: Date.parse(since) }) };
+    try {
+      for await (const lines of readContainerLines(this.#context.engine, source, options, new AbortController().signal))
+        yield pattern === undefined ? lines : lines.filter(({ text }) => pattern.test(text));
+    } catch (error) {
+      // The container was removed after the search had started.
+      if (!(error instanceof EngineError) || !["not_found", "conflict"].includes(error.kind)) throw error;
+      yield* this.#readArchived(log);
+    }
+  }
+}

@@ -1,0 +1,48 @@
+// Starts the helper process (main.ts) that searches logs or saves a long log. Such work needs much CPU time and memory,
+// and a user's pattern can run for hours. In a process of its own it cannot delay heartbeats, and it can be killed.
+
+import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
+import type { AttemptLog, ReadLogsRequest } from "../../../src/core/protocol/log-calls.ts";
+import type { ContainerSource } from "./container-lines.ts";
+
+export type HelperOptions = {
+  /** The program and arguments that start the helper. */
+  readonly helperCommand: readonly string[];
+  readonly engineSocket: string;
+  /** The directory of the archive. */
+  readonly directory: string;
+};
+
+export type SearchJob = {
+  readonly kind: "search";
+  readonly request: ReadLogsRequest;
+  /** The requested logs that are still in their containers. The others are in the archive. */
+  readonly containers: readonly { readonly log: AttemptLog; readonly source: ContainerSource }[];
+};
+type SaveJob = {
+  readonly kind: "save";
+  readonly source: ContainerSource;
+  readonly path: string;
+  readonly maxBytes: number;
+};
+
+/** The helper reads this from its standard input, as JSON. */
+export type HelperInput = Omit<HelperOptions, "helperCommand"> & { readonly job: SearchJob | SaveJob };
+
+/** The helper is killed when `signal` aborts. */
+export function startHelper(
+  { helperCommand: [program = "", ...args], engineSocket, directory }: HelperOptions,
+  job: HelperInput["job"],
+  signal: AbortSignal,
+): ChildProcessWithoutNullStreams {
+  // The agent's unit turns off the optimising JIT compiler, which the helper needs for speed.
+  const { BUN_JSC_useDFGJIT: _jitSetting, NOTIFY_SOCKET: _notifySocket, ...env } = process.env;
+  const helper = spawn(program, args, { env });
+  const kill = (): void => void helper.kill("SIGKILL");
+  signal.addEventListener("abort", kill, { once: true });
+  helper.once("close", () => signal.removeEventListener("abort", kill));
+  // If the helper ends before it has read its input, its exit code reports the failure.
+  helper.stdin.on("error", () => undefined);
+  helper.stdin.end(JSON.stringify({ engineSocket, directory, job } satisfies HelperInput));
+  return helper;
+}

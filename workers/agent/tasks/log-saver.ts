@@ -1,0 +1,76 @@
+// Delays the removal of a container until its log is saved. Saving runs beside the planned operations, so it delays no
+// other operation of the task. If it fails or takes too long, the container is removed anyway.
+
+import type { NodeAssignment, TaskAssignment } from "../../../src/core/model/assignments.ts";
+import { reasonOf } from "../../../src/core/model/errors.ts";
+import type { Clock } from "../../../src/ports/clock.ts";
+import { EngineError } from "../../../src/ports/container-engine.ts";
+import type { Log } from "../../../src/ports/log.ts";
+import type { ObservedContainer } from "../plan/types.ts";
+
+/** The longest time that a removal waits. Saving a log of Docker's default maximum, 30 MB, takes a few seconds. */
+export const SAVE_TIMEOUT_MS = 15_000;
+/** If Docker does not respond, saving is repeated, because the removal would succeed once Docker is back. */
+const MAX_TRIES = 3;
+const RETRY_DELAY_MS = 2_000;
+
+/** The part of the log archive that the reconciler uses. */
+export interface LogStore {
+  configure(node: NodeAssignment): void;
+  save(container: ObservedContainer, assignment: TaskAssignment | undefined, signal: AbortSignal): Promise<void>;
+}
+
+type SaveState = { readonly phase: "saving" | "failed" | "done"; readonly tries: number };
+
+export type LogSaverOptions = {
+  readonly store: LogStore;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Called when `mayRemove` should be asked again. */
+  readonly onChange: () => void;
+};
+
+export class LogSaver {
+  readonly #options: LogSaverOptions;
+  readonly #states = new Map<string, SaveState>();
+
+  constructor(options: LogSaverOptions) {
+    this.#options = options;
+  }
+
+  /** Passes the cluster's limits on, and forgets containers that no longer exist. */
+  update(node: NodeAssignment | undefined, exists: (containerId: string) => boolean): void {
+    if (node !== undefined) this.#options.store.configure(node);
+    for (const id of this.#states.keys()) if (!exists(id)) this.#states.delete(id);
+  }
+
+  /** Returns false while the container's log is not saved yet, and starts saving it. */
+  mayRemove(container: ObservedContainer, assignment: TaskAssignment | undefined): boolean {
+    const state = this.#states.get(container.id);
+    if (container.state === "created" || state?.phase === "done") return true;
+    if (state?.phase !== "saving") void this.#save(container, assignment, (state?.tries ?? 0) + 1);
+    return false;
+  }
+
+  async #save(container: ObservedContainer, assignment: TaskAssignment | undefined, tries: number): Promise<void> {
+    const { store, clock, log, onChange } = this.#options;
+    this.#states.set(container.id, { phase: "saving", tries });
+    const abort = new AbortController();
+    const timeout = Promise.withResolvers<never>();
+    const timer = clock.after(SAVE_TIMEOUT_MS, () => {
+      timeout.reject(new Error(`it took more than ${SAVE_TIMEOUT_MS / 1_000} s`));
+      abort.abort();
+    });
+    let shouldRetry = false;
+    try {
+      await Promise.race([timeout.promise, store.save(container, assignment, abort.signal)]);
+    } catch (error) {
+      shouldRetry = error instanceof EngineError && error.kind === "unreachable" && tries < MAX_TRIES;
+      log.warn("cannot save the whole log of a container", { container: container.name, reason: reasonOf(error) });
+    }
+    timer.cancel();
+    if (shouldRetry) await clock.sleep(RETRY_DELAY_MS);
+    this.#states.set(container.id, { phase: shouldRetry ? "failed" : "done", tries });
+    onChange();
+  }
+}
