@@ -365,6 +365,7 @@ function createMonitoring(input: AssembleInput, context: ControllerContext, back
     random,
     problems: () => findProblems(clusterViews({ backend: backendOf() }), clock.nowMs()),
     controllers: () => backendOf().controllers(),
+    hostName: hostname(),
     canCommit: () => queue.writeError === undefined,
     send: createSender((sealed) => unseal(secretKey, sealed), clock),
   });

@@ -321,6 +321,7 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
     random,
     problems: () => [],
     controllers: () => [],
+    hostName: "manager",
     canCommit: () => true,
     send: createSender((sealed) => unseal(secretKey, sealed), createSystemClock()),
   });

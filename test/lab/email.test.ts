@@ -2,7 +2,7 @@
 
 import { spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
@@ -83,7 +83,10 @@ test.each([
   expect(await sendTest(addressOf())).toMatchObject({ exitCode: 0, stdout: "email: delivered\n" });
   expect(await trusted.nextMail()).toMatchObject({
     to: ["ann+ops@example.org", "bob@example.org"],
-    headers: { subject: "davit: test message", "content-type": expect.stringContaining("text/plain") as string },
+    headers: {
+      subject: `davit on ${hostname()}: test message`,
+      "content-type": expect.stringContaining("text/plain") as string,
+    },
     text: expect.stringContaining("This channel works") as string,
   });
 });
@@ -110,7 +113,7 @@ test("channels and messages are kept when the coordinator restarts, and when it 
   expect(await read(coordinator)).toEqual(before);
   const [backup, restored] = [join(folder, "backup.tar.gz"), new CoordinatorProcess(join(folder, "restored"))];
   await coordinator.must(["backup", backup]);
-  await restored.must(["restore", backup, "--data-dir", restored.dataDir]);
+  await restored.must(["restore", backup, "--data-dir", restored.dataDir, "--yes"]);
   await restored.start();
   try {
     expect(await read(restored)).toEqual(before);

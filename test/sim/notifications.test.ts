@@ -61,6 +61,7 @@ function addNotifications({ cluster: { machine, simulation }, received, channel 
       random: chance.port,
       problems: () => findProblems(clusterViews({ backend }), context.clock.nowMs()),
       controllers,
+      hostName: "manager",
       canCommit: () => true,
       send: async (_channel, message) => {
         if (channel.isDown) return { reason: "connection refused" };
@@ -86,7 +87,7 @@ function addNotifications({ cluster: { machine, simulation }, received, channel 
 }
 
 function titlesOf({ received }: Scene): readonly string[] {
-  return received.map(({ title }) => title);
+  return received.map(({ title }) => title.replace("davit on manager: ", ""));
 }
 
 test("a failover that heals within a minute causes no message", () => {
@@ -103,11 +104,11 @@ test("a lost node with more than 30 tasks causes one message that lists the wait
   const scene = start(5);
   scene.host.powerOff();
   scene.cluster.run(10 * MINUTE_MS);
-  expect(titlesOf(scene)).toEqual(["davit: node n1 is lost"]);
-  expect(scene.received[0]?.text).toMatch(/Reason: .+\nRemedy: .+\nAs a result:(\n- service shop_store\d .+){5}$/);
+  expect(titlesOf(scene)).toEqual(["node n1 is lost"]);
+  expect(scene.received[0]?.text).toMatch(/Reason: .+\nRemedy: .+\nAs a result.*:(\n- service shop_store\d .+){5}$/);
   scene.host.powerOn();
   scene.cluster.run(5 * MINUTE_MS);
-  expect(titlesOf(scene)).toEqual(["davit: node n1 is lost", "davit: Resolved: node n1 is lost"]);
+  expect(titlesOf(scene)).toEqual(["node n1 is lost", "Resolved: node n1 is lost"]);
   expect(scene.received[1]?.problems).toHaveLength(6);
 });
 
@@ -119,7 +120,7 @@ test("a node that goes off and on every three minutes causes three messages in a
     scene.host.powerOn();
     scene.cluster.run(3 * MINUTE_MS);
   }
-  expect(titlesOf(scene)).toEqual(["", "Resolved: ", "Flapping: "].map((prefix) => `davit: ${prefix}node n1 is lost`));
+  expect(titlesOf(scene)).toEqual(["", "Resolved: ", "Flapping: "].map((prefix) => `${prefix}node n1 is lost`));
 });
 
 test("a drained node that is switched off causes no message", () => {
@@ -147,8 +148,8 @@ test("a message that waits for its channel is delivered once, although the coord
   cutPower();
   channel.isDown = false;
   cluster.run(MINUTE_MS);
-  expect(titlesOf(scene)).toEqual(["davit: node n1 is lost"]);
+  expect(titlesOf(scene)).toEqual(["node n1 is lost"]);
   cutPower();
   cluster.run(3 * MINUTE_MS);
-  expect(titlesOf(scene)).toEqual(["davit: node n1 is lost"]);
+  expect(titlesOf(scene)).toEqual(["node n1 is lost"]);
 });

@@ -4,7 +4,7 @@
 import { createHmac } from "node:crypto";
 import type { NotificationChannelKind } from "../../contract/constants.ts";
 import type { HttpAddress } from "../../core/notifications/address.ts";
-import type { Message } from "../../core/notifications/message.ts";
+import { type Message, senderPrefix } from "../../core/notifications/message.ts";
 
 export type HttpRequest = { readonly headers: Readonly<Record<string, string>>; readonly body: string };
 
@@ -75,8 +75,8 @@ function jsonRequest(payload: object): HttpRequest {
 }
 
 /** Chat messages have no title. The text begins with the same words as the title, so it needs only the sender. */
-function chatText({ text }: Message): string {
-  return `davit: ${text}`;
+function chatText(message: Message): string {
+  return senderPrefix(message) + message.text;
 }
 
 /** Encodes a header value as in RFC 2047, unless it is printable ASCII that cannot be mistaken for such an encoding. */

@@ -9,7 +9,7 @@ import type { ClusterProblem } from "../../contract/status.ts";
 import { notificationChannels } from "../../core/commands/notification-channels.ts";
 import { ID_BYTES, idFromBytes } from "../../core/model/ids.ts";
 import type { NotificationChannel } from "../../core/model/notification-channel.ts";
-import { type Message, testMessage } from "../../core/notifications/message.ts";
+import { type Envelope, type Message, testMessage } from "../../core/notifications/message.ts";
 import {
   channelStatus,
   enqueue,
@@ -45,6 +45,7 @@ export type NotificationControllerInput = {
   readonly settings: LoadedState["settings"];
   readonly epoch: number;
   readonly random: Random;
+  readonly hostName: string;
   readonly problems: () => readonly ClusterProblem[];
   readonly controllers: () => readonly ControllerStatus[];
   /** False after a commit has failed because the disk is full. A small setting may still fit then. */
@@ -104,7 +105,7 @@ export class NotificationController extends Controller implements NotificationBa
   }
 
   async test(channel: NotificationChannel): Promise<string | undefined> {
-    const message = channel.kind === "ping" ? undefined : testMessage(this.#newMessageId(), this.#wallTime());
+    const message = channel.kind === "ping" ? undefined : testMessage(this.#newEnvelope());
     const failure = await this.#input.send(channel, message);
     const { outbox, nowMs } = this.#state;
     if (message !== undefined) this.#state = { ...this.#state, outbox: enqueue(outbox, message, [channel], nowMs) };
@@ -115,9 +116,8 @@ export class NotificationController extends Controller implements NotificationBa
 
   #observe(channels: readonly NotificationChannel[]): void {
     const { clock, queue } = this.context;
-    const bootMs = clock.bootMs();
-    const nowMs = this.#state.nowMs + Math.min(bootMs - (this.#lastCheckBootMs ?? bootMs), MAX_CHECK_GAP_MS);
-    this.#lastCheckBootMs = bootMs;
+    const nowMs = this.#runningTimeMs();
+    this.#lastCheckBootMs = clock.bootMs();
     const drainedNodes = [...queue.state.node.values()].filter(({ availability }) => availability === "drain");
     const observation = {
       problems: channels.some(({ kind }) => kind !== "ping") ? this.#input.problems() : [],
@@ -125,7 +125,12 @@ export class NotificationController extends Controller implements NotificationBa
       nowMs,
       now: this.#wallTime(),
     };
-    this.#state = planNotifications(this.#state, observation, channels, () => this.#newMessageId());
+    this.#state = planNotifications(this.#state, observation, channels, () => this.#newEnvelope());
+  }
+
+  #runningTimeMs(): number {
+    const bootMs = this.context.clock.bootMs();
+    return this.#state.nowMs + Math.min(bootMs - (this.#lastCheckBootMs ?? bootMs), MAX_CHECK_GAP_MS);
   }
 
   #hasUnsavedChanges(): boolean {
@@ -160,15 +165,18 @@ export class NotificationController extends Controller implements NotificationBa
     failure: SendFailure | undefined,
     isTest = false,
   ): void {
-    const { outbox, nowMs } = this.#state;
+    const { outbox } = this.#state;
+    // Retry-After counts from the response. Other waits count from the last check, so that pings keep their rhythm.
+    const nowMs = failure?.retryAfterMs === undefined ? this.#state.nowMs : this.#runningTimeMs();
     if (failure !== undefined && failure.reason !== channelStatus(outbox, channel).error)
       this.context.log.warn("cannot send to a notification channel", { channel: channel.name, reason: failure.reason });
     const attempt = { channel, message, failure, nowMs, now: this.#wallTime() };
     this.#state = { ...this.#state, outbox: recordAttempt(outbox, attempt, isTest) };
   }
 
-  #newMessageId(): string {
-    return `msg_${idFromBytes(this.#input.random.bytes(ID_BYTES))}`;
+  #newEnvelope(): Envelope {
+    const { random, hostName } = this.#input;
+    return { id: `msg_${idFromBytes(random.bytes(ID_BYTES))}`, createdAt: this.#wallTime(), coordinator: hostName };
   }
 
   #wallTime(): string {

@@ -31,20 +31,30 @@ type ProblemUpdate = Pick<ClusterProblem, "id" | "kind" | "severity" | "subject"
   readonly causedBy?: string;
 };
 
-export type Message = Omit<NotificationView, "deliveries"> & {
-  readonly problems: readonly ProblemUpdate[];
-  /** The number of problems that did not fit into `problems`. */
-  readonly omittedProblems: number;
+export type Envelope = Pick<NotificationView, "id" | "createdAt"> & {
+  /** The host name of the coordinator's machine. It tells clusters apart that share a channel. */
+  readonly coordinator: string;
 };
 
-export function testMessage(id: string, createdAt: string): Message {
+export type Message = Envelope &
+  Omit<NotificationView, "deliveries"> & {
+    readonly problems: readonly ProblemUpdate[];
+    /** The number of problems that did not fit into `problems`. */
+    readonly omittedProblems: number;
+  };
+
+/** Returns the words before the headline, which say who sends a message. */
+export function senderPrefix({ coordinator }: Envelope): string {
+  return `davit on ${coordinator}: `;
+}
+
+export function testMessage(envelope: Envelope): Message {
   const text = "This channel works. davit reports problems of the cluster here, and their end.";
   return {
-    id,
-    createdAt,
+    ...envelope,
     kind: "test",
     severity: "info",
-    title: "davit: test message",
+    title: `${senderPrefix(envelope)}test message`,
     text,
     problems: [],
     omittedProblems: 0,
@@ -52,15 +62,14 @@ export function testMessage(id: string, createdAt: string): Message {
 }
 
 /** `reports` must not be empty, and the most important one must come first. */
-export function composeMessage(id: string, createdAt: string, reports: readonly Report[]): Message {
+export function composeMessage(envelope: Envelope, reports: readonly Report[]): Message {
   const updates = reports.flatMap(problemUpdates);
   const open = updates.filter(({ status }) => status !== "resolved");
   const more = reports.length > 1 ? ` (and ${reports.length - 1} more)` : "";
-  const title = `davit: ${reports.slice(0, 1).map(reportHeadline).join("")}${more}`;
+  const title = `${senderPrefix(envelope)}${reports.slice(0, 1).map(reportHeadline).join("")}${more}`;
   const problems = takeWhileFits(updates, MAX_PROBLEM_LIST_BYTES, (update) => JSON.stringify(update));
   return {
-    id,
-    createdAt,
+    ...envelope,
     kind: open.length === 0 ? "resolved" : "problem",
     severity: open.some(({ severity }) => severity === "error") ? "error" : open.length > 0 ? "warning" : "info",
     title,
@@ -97,7 +106,7 @@ function describeReport(report: Report, maxBytes: number): string {
           ...(kind === "flapping" ? [FLAPPING_NOTE] : []),
         ];
   if (consequences.length === 0) return lines.join("\n");
-  lines.push(kind === "resolved" ? "These have ended, too:" : "As a result:");
+  lines.push(kind === "resolved" ? "These have ended, too:" : "As a result (davit status has their remedies):");
   const roomBytes = Math.min(MAX_CONSEQUENCES_BYTES, maxBytes - byteLength(lines.join("\n")) - OMISSION_BYTES);
   const listed = takeWhileFits(
     consequences.map(({ problem }) => `- ${headline(problem)}`),

@@ -4,7 +4,7 @@
 import type { ControllerStatus } from "../../contract/controllers.ts";
 import type { NotificationChannel } from "../model/notification-channel.ts";
 import { dueReports, markReported } from "./due-reports.ts";
-import { composeMessage } from "./message.ts";
+import { composeMessage, type Envelope } from "./message.ts";
 import { enqueue, expire, type Outbox } from "./outbox.ts";
 import { MINUTE_MS, type Observation, type TrackedProblem, trackProblems } from "./tracked-problems.ts";
 
@@ -33,9 +33,9 @@ export function planNotifications(
   state: NotificationState,
   observation: Observation,
   channels: readonly NotificationChannel[],
-  newMessageId: () => string,
+  newEnvelope: () => Envelope,
 ): NotificationState {
-  const { nowMs, now } = observation;
+  const { nowMs } = observation;
   const outbox = expire(state.outbox, channels, nowMs);
   const receivers = channels.filter(({ kind }) => kind !== "ping");
   // Nothing counts as reported without a channel, so the first channel learns of the problems that exist already.
@@ -54,7 +54,7 @@ export function planNotifications(
     nowMs,
     tracked: markReported(tracked, reports, nowMs),
     lastMessageMs: nowMs,
-    outbox: others.length === 0 ? outbox : enqueue(outbox, composeMessage(newMessageId(), now, reports), others, nowMs),
+    outbox: others.length === 0 ? outbox : enqueue(outbox, composeMessage(newEnvelope(), reports), others, nowMs),
   };
 }
 

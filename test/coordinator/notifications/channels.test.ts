@@ -21,7 +21,9 @@ const ENTRY = {
   occurrences: [],
   recentReportsMs: [],
 };
-const MESSAGE = composeMessage("msg_1", "2026-03-01T02:15:20.000Z", [{ kind: "new", entry: ENTRY, consequences: [] }]);
+const MESSAGE = composeMessage({ id: "msg_1", createdAt: "2026-03-01T02:15:20.000Z", coordinator: "manager" }, [
+  { kind: "new", entry: ENTRY, consequences: [] },
+]);
 
 function send(kind: NotificationChannelKind, address: string) {
   const channel = {
@@ -90,7 +92,7 @@ describe("requests", () => {
 
   test("Telegram gets the chat of the address, and the whole text as a preformatted block", async () => {
     const { body } = await requestOf("telegram", "/bot1:abc/sendMessage?chat_id=-100&message_thread_id=7");
-    const text = `davit: ${MESSAGE.text}`;
+    const text = `davit on manager: ${MESSAGE.text}`;
     expect(JSON.parse(body)).toMatchObject({
       chat_id: "-100",
       message_thread_id: "7",

@@ -68,6 +68,7 @@ class Notifier {
       random: createSystemRandom(),
       problems: () => [...this.#problems, ...this.controller.channels().flatMap(channelProblems)],
       controllers: () => [this.scheduler],
+      hostName: "manager",
       canCommit: () => this.canCommit,
       send: async ({ name }, message) => {
         const attempt = { channel: name, message, atS: Math.round(this.clock.bootMs() / 1_000) };
@@ -90,7 +91,7 @@ class Notifier {
   titles(channel = "ntfy"): readonly string[] {
     return this.delivered
       .filter((one) => one.channel === channel)
-      .map(({ message }) => message?.title.slice("davit: ".length) ?? "");
+      .map(({ message }) => message?.title.slice("davit on manager: ".length) ?? "");
   }
 }
 
