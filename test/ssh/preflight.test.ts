@@ -175,6 +175,21 @@ describe("preflight checks", () => {
   test("an sshd whose AllowUsers and AllowGroups include davit passes preflight", () => {
     expect(checkPreflight(factsOf({ sshd: "allowusers root davit\nallowgroups root davit" }), context)).toEqual([]);
   });
+
+  test.each([
+    ["allowusers dav*", "passes"],
+    ["allowusers d?vit@10.0.0.*", "passes"],
+    ["allowusers dav? d.vit", "blocks"],
+    ["allowgroups *", "passes"],
+    ["allowgroups adm*", "blocks"],
+    ["denyusers root*", "passes"],
+    ["denyusers dav*", "blocks"],
+    ["denyusers davit@*", "blocks"],
+    ["denyusers *@192.0.2.7", "warns"],
+  ])("with the sshd setting '%s', preflight %s", (sshd, outcome) => {
+    const [finding] = checkPreflight(factsOf({ sshd }), context);
+    expect(finding === undefined ? "passes" : finding.isBlocking ? "blocks" : "warns").toBe(outcome);
+  });
 });
 
 describe("planning the engine installation", () => {

@@ -26,6 +26,7 @@ const MIN_MEMORY_BYTES = 440 * MIB;
  */
 const MAX_SKEW_MS = 60_000;
 const WARN_SKEW_MS = 2_000;
+const RELOAD_HINT = "then reload the SSH server (systemctl reload ssh)";
 
 /** Runs all checks. Findings that block the join come first, then warnings. */
 export function checkPreflight(facts: HostFacts, context: PreflightContext): readonly Finding[] {
@@ -276,7 +277,6 @@ function checkPackageManager(facts: HostFacts): readonly Finding[] {
 
 function checkLogin(facts: HostFacts): readonly Finding[] {
   const { sshd } = facts;
-  const reloadHint = "then reload the SSH server (systemctl reload ssh)";
   const findings: Finding[] = [];
   const valuesOf = (name: string): readonly string[] => (sshd[name] ?? []).filter((word) => word !== "none");
   if (valuesOf("allowusers").length > 0 && !valuesOf("allowusers").some((pattern) => matchesUser(pattern))) {
@@ -284,26 +284,19 @@ function checkLogin(facts: HostFacts): readonly Finding[] {
       ...blocker(
         "sshd",
         `the SSH server allows only the users ${valuesOf("allowusers").join(", ")} (AllowUsers)`,
-        `add ${USER} to AllowUsers in /etc/ssh/sshd_config, ${reloadHint}`,
+        `add ${USER} to AllowUsers in /etc/ssh/sshd_config, ${RELOAD_HINT}`,
       ),
     );
   }
-  if (valuesOf("denyusers").some((pattern) => matchesUser(pattern))) {
-    findings.push(
-      ...blocker(
-        "sshd",
-        `the SSH server denies the user ${USER} (DenyUsers)`,
-        `remove ${USER} from DenyUsers in /etc/ssh/sshd_config, ${reloadHint}`,
-      ),
-    );
-  }
+  findings.push(...checkDeniedUsers(valuesOf("denyusers")));
   const groups = facts.userGroups.length > 0 ? facts.userGroups : [USER];
-  if (valuesOf("allowgroups").length > 0 && !valuesOf("allowgroups").some((group) => groups.includes(group))) {
+  const matchesGroup = (pattern: string): boolean => groups.some((group) => matchesPattern(group, pattern));
+  if (valuesOf("allowgroups").length > 0 && !valuesOf("allowgroups").some(matchesGroup)) {
     findings.push(
       ...blocker(
         "sshd",
         `the SSH server allows only the groups ${valuesOf("allowgroups").join(", ")} (AllowGroups)`,
-        `add the group ${USER} to AllowGroups in /etc/ssh/sshd_config, ${reloadHint}`,
+        `add the group ${USER} to AllowGroups in /etc/ssh/sshd_config, ${RELOAD_HINT}`,
       ),
     );
   }
@@ -312,7 +305,7 @@ function checkLogin(facts: HostFacts): readonly Finding[] {
       ...blocker(
         "sshd",
         "the SSH server does not accept keys (PubkeyAuthentication no)",
-        `set PubkeyAuthentication yes for the user ${USER}, ${reloadHint}`,
+        `set PubkeyAuthentication yes for the user ${USER}, ${RELOAD_HINT}`,
       ),
     );
   }
@@ -321,17 +314,42 @@ function checkLogin(facts: HostFacts): readonly Finding[] {
       ...blocker(
         "sshd",
         "the SSH server ignores authorized keys (AuthorizedKeysFile none)",
-        `set AuthorizedKeysFile .ssh/authorized_keys for the user ${USER}, ${reloadHint}`,
+        `set AuthorizedKeysFile .ssh/authorized_keys for the user ${USER}, ${RELOAD_HINT}`,
       ),
     );
   }
   return findings;
 }
 
-/** An AllowUsers pattern can have the form user@host. The host part cannot be evaluated here and is ignored. */
+/** A pattern of the form user@host denies only logins from that host, so it may not apply to the coordinator. */
+function checkDeniedUsers(patterns: readonly string[]): readonly Finding[] {
+  const matching = patterns.filter((pattern) => matchesUser(pattern));
+  if (matching.length === 0) return [];
+  if (matching.some((pattern) => !pattern.includes("@") || pattern.endsWith("@*")))
+    return blocker(
+      "sshd",
+      `the SSH server denies the user ${USER} (DenyUsers)`,
+      `change DenyUsers in /etc/ssh/sshd_config so that it does not match ${USER}, ${RELOAD_HINT}`,
+    );
+  return warning(
+    "sshd",
+    `the SSH server denies the user ${USER} from some hosts (DenyUsers ${matching.join(" ")})`,
+    `if this includes the coordinator, change DenyUsers in /etc/ssh/sshd_config, ${RELOAD_HINT}`,
+  );
+}
+
+/** A user pattern can have the form user@host. The host part cannot be evaluated here and is ignored. */
 function matchesUser(pattern: string): boolean {
-  const user = pattern.split("@")[0] ?? "";
-  return user === "*" || user === USER;
+  return matchesPattern(USER, pattern.split("@")[0] ?? "");
+}
+
+/** Matches a name as sshd does: `*` stands for any number of characters, and `?` for exactly one. */
+function matchesPattern(name: string, pattern: string): boolean {
+  const source = pattern
+    .replaceAll(/[$()+.[\\\]^{|}]/g, "\\$&")
+    .replaceAll("?", ".")
+    .replaceAll("*", ".*");
+  return new RegExp(`^${source}$`).test(name);
 }
 
 function checkForwarding(facts: HostFacts): readonly Finding[] {
