@@ -134,7 +134,7 @@ class CertificateOrder {
   async #readDirectory(): Promise<Directory> {
     const { directoryUrl } = this.#settings;
     const response = await this.#fetch(directoryUrl, {}).catch((error: unknown) => {
-      throw error instanceof AcmeProblemError ? this.#failure(formatProblem(error.problem, "")) : error;
+      throw error instanceof AcmeProblemError ? this.#failure(formatProblem(error.problem)) : error;
     });
     try {
       const directory = JSON.parse(response.text) as Partial<Directory>;
@@ -208,8 +208,10 @@ class CertificateOrder {
       const response = await this.#post(url);
       const { status, challenges } = JSON.parse(response.text) as Authorization;
       if (status === "valid") return;
-      if (status !== "pending")
-        throw this.#failure(formatProblem(challenges.find(({ error }) => error !== undefined)?.error, status));
+      if (status !== "pending") {
+        const problem = challenges.find(({ error }) => error !== undefined)?.error;
+        throw this.#failure(problem === undefined ? `the challenge is ${status}` : formatProblem(problem));
+      }
       if (this.#clock.bootMs() > deadlineMs) throw this.#failure("it did not validate the challenge in time");
       await this.#sleepBeforePoll(response, deadlineMs);
     }
@@ -231,7 +233,8 @@ class CertificateOrder {
       const response = await this.#post(url);
       const order = JSON.parse(response.text) as Order;
       if (statuses.includes(order.status)) return order;
-      if (order.status === "invalid") throw this.#failure(formatProblem(order.error, order.status));
+      if (order.status === "invalid")
+        throw this.#failure(order.error === undefined ? "its order is invalid" : formatProblem(order.error));
       if (this.#clock.bootMs() > deadlineMs) throw this.#failure(`its order is still ${order.status}`);
       await this.#sleepBeforePoll(response, deadlineMs);
     }
@@ -301,7 +304,7 @@ class AcmeProblemError extends IssueRefusedError {
   readonly problem: Problem;
 
   constructor(prefix: string, problem: Problem, retryAfterMs: number | undefined) {
-    super(`${prefix}${formatProblem(problem, "")}`, retryAfterMs);
+    super(`${prefix}${formatProblem(problem)}`, retryAfterMs);
     this.problem = problem;
   }
 }
@@ -315,8 +318,7 @@ function parseProblem(text: string, status: number): Problem {
 }
 
 /** Formats a problem document, for example "DNS problem: NXDOMAIN looking up A for shop.example.com (dns)". */
-function formatProblem(problem: Problem | undefined, status: string): string {
-  if (problem === undefined) return `the challenge is ${status}`;
+function formatProblem(problem: Problem): string {
   const kind = problem.type?.replace("urn:ietf:params:acme:error:", "");
   return `${problem.detail ?? "no reason given"}${kind === undefined ? "" : ` (${kind})`}`;
 }

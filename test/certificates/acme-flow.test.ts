@@ -21,6 +21,8 @@ class Server {
   badNonces = 0;
   /** The error with which the server fails the challenge. If undefined, the challenge succeeds. */
   refusal: { readonly type: string; readonly detail: string } | undefined;
+  /** Whether the order becomes "invalid", without an error, after the challenge has succeeded. */
+  failsOrder = false;
   accounts = 0;
   /**
    * Number of polls for which the order stays "processing". Those responses carry `retryAfter` as their Retry-After
@@ -92,6 +94,7 @@ class Server {
           if (replaces !== undefined && this.refusesReplaced)
             return this.#json({ type: "urn:ietf:params:acme:error:alreadyReplaced" }, 409);
         }
+        if (this.#isProved && this.failsOrder) return this.#json({ ...order, status: "invalid" });
         if (payload === "" && this.#isProved && this.waits-- > 0)
           return this.#json({ ...order, status: "processing" }, 200, { "retry-after": this.retryAfter });
         return this.#json(order, payload === "" ? 200 : 201, { location: at("/order") });
@@ -261,4 +264,9 @@ describe("ACME renewal information", () => {
     expect(renewalId(keyId, "87654321")).toBe("aYhba4dGQEHhs3uEe6CuLN4ByNQ.AIdlQyE");
     expect(renewalId(keyId, "07F")).toBe("aYhba4dGQEHhs3uEe6CuLN4ByNQ.fw");
   });
+});
+
+test("an order that is invalid without an error is reported as an invalid order", async () => {
+  server.failsOrder = true;
+  await expect(issue(false)).rejects.toThrow("its order is invalid");
 });
