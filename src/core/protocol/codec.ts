@@ -83,7 +83,8 @@ export class FrameDecoder {
       frames.push(this.#parseLine());
       start = end + 1;
     }
-    this.#buffer(chunk.slice(start));
+    // Copy the rest, because the caller may reuse the chunk. `slice` would not copy a Buffer.
+    this.#buffer(new Uint8Array(chunk.subarray(start)));
     return frames;
   }
 

@@ -43,3 +43,13 @@ test("a network configuration message without sections is encoded and decoded co
   const frame: RoutesFrame = { type: "routes", delta: { ...position, put: {}, drop: [] } };
   expect(new FrameDecoder().push(encodeFrame(frame))).toEqual([frame]);
 });
+
+test("a frame that arrives in two parts is decoded correctly if the caller reuses its buffer", () => {
+  const frame: RoutesFrame = { type: "routes", delta: { ...position, put: {}, drop: [] } };
+  const bytes = encodeFrame(frame);
+  const decoder = new FrameDecoder();
+  const buffer = Buffer.from(bytes.subarray(0, 10));
+  decoder.push(buffer);
+  buffer.fill(0);
+  expect(decoder.push(bytes.subarray(10))).toEqual([frame]);
+});
