@@ -98,7 +98,7 @@ function jobView(world: World, service: Service): JobView {
 
 function jobDetailView(world: World, service: Service): JobDetailView {
   const { job } = currentVersion(world.state, service).spec;
-  invariant(job !== undefined, `job ${service.name} has no job in its specification`);
+  invariant(job !== undefined, `the specification of job ${service.name} has no job settings`);
   const runs = runsOf(world, service).toReversed();
   return { ...jobView(world, service), runs: runs.map((run) => runView(world, run)), spec: job };
 }

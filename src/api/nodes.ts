@@ -315,7 +315,7 @@ function statusMessage(
   if (message !== "") return message;
   const stale =
     routesBehindMs > DEREGISTRATION_TIMEOUT_MS
-      ? `routes stale: it has not applied the routes from ${Math.round(routesBehindMs / 1_000)} s ago`
+      ? `its routes are out of date: it has not applied a change made ${Math.round(routesBehindMs / 1_000)} s ago`
       : undefined;
   const network = networkError === undefined ? undefined : `network: ${networkError}`;
   return [stale, network].filter((text) => text !== undefined).join("; ");

@@ -158,7 +158,7 @@ function reasonFor(world: World, task: Task, status: TaskStatus | undefined): st
   if (task.desired === "running" && task.deregistration !== undefined) {
     const laggingNodes = nodesBehind(world, task.deregistration.routesGeneration);
     if (laggingNodes.length > 0)
-      return `stops once it is out of the routes of ${laggingNodes.map((node) => describeLaggingNode(world, node)).join(", ")}`;
+      return `stops once it is removed from load balancing on ${laggingNodes.map((node) => describeLaggingNode(world, node)).join(", ")}`;
   }
   const reason = status?.reason ?? "";
   const engineProblem = hasTerminated(status) ? undefined : engineCondition(world.state, task.nodeId);

@@ -47,5 +47,5 @@ export function scopesOf(claims: Claims): readonly string[] {
 }
 
 function unauthenticatedError(reason: string): DavitError {
-  return new DavitError("unauthenticated", `check token: ${reason}`);
+  return new DavitError("unauthenticated", `token refused: ${reason}`);
 }

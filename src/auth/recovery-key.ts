@@ -29,9 +29,13 @@ function formatInGroups(letters: string): string {
 export function parseRecoveryKey(input: string): string {
   const letters = input.toUpperCase().replaceAll(/[\s-]/g, "").replaceAll("O", "0").replaceAll(/[IL]/g, "1");
   if (letters.length === KEY_LENGTH && KEY_PATTERN.test(letters)) return formatInGroups(letters);
-  throw new DavitError("invalid_input", "this is not a recovery key: it has five groups of five letters and digits", {
-    hint: "it is the one that davit recovery-key printed",
-  });
+  throw new DavitError(
+    "invalid_input",
+    "this is not a recovery key: a recovery key has five groups of five letters and digits",
+    {
+      hint: "it is the one that davit recovery-key printed",
+    },
+  );
 }
 
 /** Returns a short fingerprint that identifies the key without revealing it. */
@@ -97,7 +101,7 @@ function damagedBackupError(cause?: unknown): DavitError {
     "invalid_input",
     "cannot open the copy: it is damaged, or not a copy of a coordinator's state",
     {
-      hint: "use the copy of another node, or a file of davit backup",
+      hint: "use the copy that another node stores, or a file that davit backup created",
       cause,
     },
   );

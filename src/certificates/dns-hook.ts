@@ -17,7 +17,7 @@ export function createDnsHook(program: string, timeoutMs = HOOK_TIMEOUT_MS): Dns
       child.stdout.on("data", appendOutput);
       child.stderr.on("data", appendOutput);
       const fail = (reason: string): void =>
-        reject(new DavitError("unavailable", `prove ${name} by DNS: ${program} ${action}: ${reason}`));
+        reject(new DavitError("unavailable", `the DNS hook failed for ${name}: ${program} ${action}: ${reason}`));
       const timer = setTimeout(() => {
         child.kill("SIGKILL");
         // A child process of the hook may survive and keep these pipes open, so close them instead of waiting for it.

@@ -139,7 +139,7 @@ export function renderRuns(runs: readonly RunView[], nowMs: number): string {
     String(run.number),
     run.state,
     run.cause === "scheduled" && run.missed !== undefined
-      ? `scheduled, for ${formatMissedCount(run.missed)}`
+      ? `scheduled (${formatMissedCount(run.missed)} missed)`
       : run.cause,
     `${run.completed}/${run.wanted}`,
     `${formatAge(run.createdAt, nowMs)} ago`,
@@ -151,7 +151,7 @@ export function renderRuns(runs: readonly RunView[], nowMs: number): string {
 }
 
 function formatMissedCount(missed: number): string {
-  return missed < MAX_MISSED_COUNT ? `${missed} more` : `${MAX_MISSED_COUNT} or more`;
+  return missed < MAX_MISSED_COUNT ? String(missed) : `${MAX_MISSED_COUNT} or more`;
 }
 
 type JobLogFlags = LogFlags & { readonly run?: number };

@@ -84,7 +84,7 @@ function findExceededLimit(
 ): string | undefined {
   if (files > MAX_FOLDER_FILES) return `more than ${MAX_FOLDER_FILES} files`;
   if (bytes > MAX_FOLDER_BYTES) return `more than ${MAX_FOLDER_BYTES / 1_048_576} MiB`;
-  return entryCount > MAX_FOLDER_ENTRIES ? `more than ${MAX_FOLDER_ENTRIES} folders` : undefined;
+  return entryCount > MAX_FOLDER_ENTRIES ? `more than ${MAX_FOLDER_ENTRIES} files and folders` : undefined;
 }
 
 function toFolderEntry(folder: string, { path, stats }: ScannedEntry): FolderEntry {

@@ -33,7 +33,7 @@ const registryLogin = buildCommand<LoginFlags, [string], CliContext>({
 });
 
 function missingCredentialError(host: string, field: string): DavitError {
-  return new DavitError("invalid_input", `cannot log in to ${host}: there is no ${field}`, {
+  return new DavitError("invalid_input", `cannot log in to ${host}: no ${field} was given`, {
     hint: "use --username NAME and --password-stdin, or run the command in a terminal, where it asks",
   });
 }

@@ -174,7 +174,7 @@ function describeSource({ source }: VersionHistoryView): string {
 
 function describeChanges({ comparedTo, changes, image }: VersionHistoryView): string {
   if (comparedTo === undefined) return `image ${shortImage(image)}`;
-  return changes.length === 0 ? `none since ${comparedTo}` : joinDifferences(changes);
+  return changes.length === 0 ? `none since version ${comparedTo}` : joinDifferences(changes);
 }
 
 export const ROLLOUT_COMMANDS: Commands = {

@@ -113,7 +113,7 @@ type RequestContext = {
 function checkPathSegments(path: string): void {
   const [, , resource = "", ...names] = (path.split("?")[0] ?? "").split("/");
   const name = names.find((segment) => segment === "" || segment === "." || segment === "..");
-  if (name !== undefined) throw new DavitError("not_found", `'${name}' is not a name of one of the ${resource}`);
+  if (name !== undefined) throw new DavitError("not_found", `'${name}' is not a valid name for ${resource}`);
 }
 
 /**

@@ -89,7 +89,11 @@ export function loadStack(input: LoadInput): LoadResult {
   if (merged === undefined || reader.problems.some((problem) => !trail.interpolationErrors.has(problem)))
     return toResult(reader, trail, merged, undefined);
   if (merged.entries.has("apiVersion") && merged.entries.has("kind") && !merged.entries.has("services")) {
-    reader.problem(merged.at, "", "is a Kubernetes manifest: davit deploys Compose files, which have services:");
+    reader.problem(
+      merged.at,
+      "",
+      "is a Kubernetes manifest: davit deploys Compose files, which have a top-level 'services' key",
+    );
     return toResult(reader, trail, merged, undefined);
   }
   if (isVersion1Format(merged)) {
@@ -340,7 +344,11 @@ function readActiveServices(
     return [];
   }
   if (services.entries.size > MAX_SERVICES) {
-    reader.problem(services.at, "services", `${services.entries.size} services are more than ${MAX_SERVICES}`);
+    reader.problem(
+      services.at,
+      "services",
+      `the stack has ${services.entries.size} services, and the limit is ${MAX_SERVICES}`,
+    );
     return [];
   }
   checkProfiles(reader, input, services);

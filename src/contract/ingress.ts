@@ -133,7 +133,8 @@ export const getMetrics = endpoint("GET /v1/metrics", {
 });
 
 export const getAccessLog = endpoint("GET /v1/services/{ref}/access-log", {
-  summary: "Access log of a service's routes, if they have `access_log`: events `log` and `note`",
+  summary:
+    "Access log of a service's routes, if they have `access_log`: server-sent events of the types `log` and `note`",
   access: "read",
   query: accessLogQuery,
   sends: "events",

@@ -113,7 +113,7 @@ export const resumeJob = endpoint("POST /v1/jobs/{ref}/resume", {
 });
 
 export const getJobLogs = endpoint("GET /v1/jobs/{ref}/logs", {
-  summary: "Logs of one run, by default the latest: events `log` and `note`",
+  summary: "Logs of one run, by default the latest: server-sent events of the types `log` and `note`",
   access: "read",
   query: logQuery.extend({ run: integerParam("number of the run") }),
   sends: "events",

@@ -313,7 +313,7 @@ export const getNode = endpoint("GET /v1/nodes/{ref}", {
 });
 
 export const updateNode = endpoint("PATCH /v1/nodes/{ref}", {
-  summary: "Changes name, availability, labels or address; `active` undoes confirm-dead",
+  summary: "Changes name, availability, labels or address. Setting the availability to `active` undoes confirm-dead",
   access: "admin",
   ifMatch: true,
   body: nodePatchSchema,

@@ -295,14 +295,15 @@ export const listServiceTasks = endpoint("GET /v1/services/{ref}/tasks", {
 });
 
 export const getServiceLogs = endpoint("GET /v1/services/{ref}/logs", {
-  summary: "Logs of all tasks of a service: events `log` and `note`",
+  summary: "Logs of all tasks of a service: server-sent events of the types `log` and `note`",
   access: "read",
   query: logQuery,
   sends: "events",
 });
 
 export const getLogs = endpoint("GET /v1/logs", {
-  summary: "Combined logs of several services (default: all services): events `log` and `note`",
+  summary:
+    "Combined logs of several services (default: all services): server-sent events of the types `log` and `note`",
   access: "read",
   query: logQuery.extend({
     stack: z.exactOptional(z.string().max(255).openapi({ description: "only services of this stack" })),

@@ -147,7 +147,7 @@ export const getTask = endpoint("GET /v1/tasks/{ref}", {
 });
 
 export const getTaskLogs = endpoint("GET /v1/tasks/{ref}/logs", {
-  summary: "Logs of one task: events `log` and `note`",
+  summary: "Logs of one task: server-sent events of the types `log` and `note`",
   access: "read",
   query: logQuery,
   sends: "events",

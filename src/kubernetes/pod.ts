@@ -118,7 +118,11 @@ function portsOf({ spec, note }: ServiceContext, containerPorts: readonly Export
     if (hostPort === undefined || usesHostNetwork) return containerPort;
     const { from, to } = hostPort.published;
     if (otherHostPorts.length > 0 || from !== to)
-      note("ports", `${port} can use only one port of the node: ${from}`, "publish each port on a port of its own");
+      note(
+        "ports",
+        `${port} can use only one port of the node: ${from}`,
+        "publish each container port on exactly one port of the node",
+      );
     return { ...containerPort, hostPort: from, hostIP: hostPort.hostIp };
   });
 }
@@ -201,7 +205,7 @@ function hostAliasesOf(hosts: readonly string[], note: ServiceContext["note"]): 
     else if (ip === "host-gateway")
       note(
         "extra_hosts",
-        `'${host}' is not known before the pod is on its node`,
+        `the address of '${host}' is not known until the pod is on a node`,
         "use the downward API: status.hostIP",
       );
     else byAddress.set(ip, [...(byAddress.get(ip) ?? []), name]);

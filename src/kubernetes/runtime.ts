@@ -85,7 +85,7 @@ function namespaceNotes({ networkMode, runtime }: ContainerSpec): readonly NoteP
   if (utsMode !== undefined && networkMode !== "host")
     notes.push([
       "uts",
-      `${utsMode}: a pod has the node's host name on the node's network only`,
+      `${utsMode}: a pod gets the node's host name only if it uses the node's network`,
       "use network_mode: host",
     ]);
   if (cgroupNamespace === "host")

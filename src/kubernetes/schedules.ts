@@ -30,7 +30,11 @@ export function scheduleOf({ spec, note }: ServiceContext): Fields | undefined {
   const { cron, timezone } = job.schedule;
   const fields = cron.trim().split(/\s+/);
   if (fields.length > CRON_FIELD_COUNT)
-    note("x-davit.schedule", `'${cron}': Kubernetes has no seconds: it runs at the full minute`, "remove them");
+    note(
+      "x-davit.schedule",
+      `'${cron}': Kubernetes has no seconds: it runs at the full minute`,
+      "remove the seconds field",
+    );
   const expression = [...fields.slice(-CRON_FIELD_COUNT, -1), normalizeWeekdays(fields.at(-1) ?? "")].join(" ");
   const isSupported = fields.length >= CRON_FIELD_COUNT && !UNSUPPORTED_SYNTAX.test(expression);
   const ianaName = ianaTimeZone(timezone);

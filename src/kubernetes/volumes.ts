@@ -85,7 +85,7 @@ function planOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[],
   if (volume.folder !== undefined) {
     // `parts` are the IDs of the configs that hold the chunks of the uploaded folder.
     const { path, parts = [], isDevice = false } = volume.folder;
-    const relation = isDevice ? "its device is" : "it replaces";
+    const relation = isDevice ? "its driver_opts.device is" : "it replaces";
     const initialFiles =
       parts.length === 0 ? "" : `, and is initialised with its files (${parts.map(shortId).join(", ")})`;
     note("folder", `${relation} the folder '${path}' on this machine${initialFiles}`, "copy the files into the volume");

@@ -139,3 +139,9 @@ test("whatever paths an uploaded folder contains, they are either refused or wri
     { numRuns: 1_000 },
   );
 });
+
+test("the limit on the entries of a folder counts files and folders together", () => {
+  for (let index = 0; index < 900; index++) mkdirSync(join(here, `folder-${index}`));
+  for (let index = 0; index < 150; index++) writeFileSync(join(here, `file-${index}`), "");
+  expect(readFolder(here)).toEqual({ kind: "large", reason: "more than 1000 files and folders" });
+});

@@ -68,7 +68,7 @@ describe("names in paths", () => {
     for (const name of ["", ".", ".."])
       expect(await refusal(client("GET /v1/nodes/{ref}", { ref: name }))).toMatchObject({
         code: "not_found",
-        message: `'${name}' is not a name of one of the nodes`,
+        message: `'${name}' is not a valid name for nodes`,
       });
   });
 

@@ -36,6 +36,6 @@ test.each([
   const path = await hookOf(script);
   await expect(createDnsHook(path, 1_000)("cleanup", "shop.example", "proof")).rejects.toMatchObject({
     code: "unavailable",
-    message: `prove shop.example by DNS: ${path} cleanup: ${reason}`,
+    message: `the DNS hook failed for shop.example: ${path} cleanup: ${reason}`,
   });
 });

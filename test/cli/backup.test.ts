@@ -97,7 +97,7 @@ describe("invalid backups", () => {
     const manifest = await manifestOf();
     expect(await refusal(readBackup(await archiveOf(FILES)))).toMatchObject({ message: /no backup\.json/ });
     const noKey = { "backup.json": manifest, "davit.db": FILES["davit.db"] };
-    expect(await refusal(readBackup(await archiveOf(noKey)))).toMatchObject({ message: /secret\.key missing/ });
+    expect(await refusal(readBackup(await archiveOf(noKey)))).toMatchObject({ message: /it lacks secret\.key/ });
     const changed = { "backup.json": manifest, ...FILES, "davit.db": new Uint8Array(10_000).fill(8) };
     expect(await refusal(readBackup(await archiveOf(changed)))).toMatchObject({ message: /davit\.db differs/ });
   });

@@ -261,7 +261,7 @@ describe("commands that change the cluster", () => {
     expect(await piped.run("registry", "login", "other.test", "-u", "me", "--password-stdin")).toBe(0);
     const silent = new Harness({ client });
     expect(await silent.run("registry", "login", "third.test", "-u", "me")).toBe(2);
-    expect(silent.stderr).toContain("there is no password");
+    expect(silent.stderr).toContain("no password was given");
     expect(await piped.run("registry", "logout", "other.test")).toBe(0);
     expect((await client("GET /v1/registries")).map((registry) => registry.host)).toEqual(["registry.test:5000"]);
   });

@@ -115,8 +115,8 @@ describe("job tables", () => {
     const text = renderRuns([{ ...run, missed: 29 }, { ...run, missed: 1_000 }, run], NOW_MS).split("\n");
     expect(text.map((line) => line.split(/ {2,}/)[2])).toEqual([
       "CAUSE",
-      "scheduled, for 29 more",
-      "scheduled, for 1000 or more",
+      "scheduled (29 missed)",
+      "scheduled (1000 or more missed)",
       "scheduled",
     ]);
   });

@@ -63,7 +63,7 @@ test("without a terminal the CLI prints no colours and fails instead of waiting 
   const cwd = mkdtempSync(join(tmpdir(), "davit-process-"));
   const { code, stdout, stderr } = shell("$DAVIT registry login registry.test", cwd);
   expect({ code, stdout }).toEqual({ code: 2, stdout: "" });
-  expect(stderr).toMatch(/^davit: cannot log in to registry\.test: there is no user name\n {2}hint: .*\n$/);
+  expect(stderr).toMatch(/^davit: cannot log in to registry\.test: no user name was given\n {2}hint: .*\n$/);
   expect(stderr).not.toContain("\u001b");
 });
 

@@ -65,7 +65,7 @@ test("a volume move is refused if the target node's old copy leaves too little s
   const cli = new Harness({ client });
   const move = (...args: string[]): Promise<number> => cli.run("volume", "move", "shop_data", "--detach", ...args);
   expect(await move("n2")).not.toBe(0);
-  expect(cli.stderr).toMatch(/beside the old copy there.*add --delete-previous/s);
+  expect(cli.stderr).toMatch(/because the old copy on that node takes up space.*add --delete-previous/s);
   expect(await move("--delete-previous")).not.toBe(0);
   expect(cli.stderr).toContain("--delete-previous needs the name of the node");
   expect(await move("n2", "--delete-previous"), cli.stderr).toBe(0);

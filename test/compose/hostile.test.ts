@@ -37,7 +37,7 @@ describe("a single hostile Compose file", () => {
     ["a NUL byte", "services:\0", "NUL byte"],
     ["ten megabytes", `services: {}\n#${"x".repeat(10_000_000)}`, "larger than 2 MiB"],
     ["100,000 services", many(100_000), "more than"],
-    ["600 services", many(600), "600 services are more than 500"],
+    ["600 services", many(600), "the stack has 600 services, and the limit is 500"],
     ["deep nesting", "[".repeat(10_000), "compose.yaml:1"],
     ["deep nesting that is closed", `services: ${"[".repeat(1_000)}${"]".repeat(1_000)}`, "nests deeper"],
     ["all ports there are", 'services: {web: {image: x, ports: ["1-65535:1-65535"]}}', "the limit of 1000 ports"],

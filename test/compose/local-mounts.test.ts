@@ -76,7 +76,7 @@ describe("mounts of a missing or empty local folder", () => {
     const text = (outer: string): string =>
       `services: {proxy: {image: a, volumes: ['${outer}']}, watcher: {image: b, volumes: ['./data/logs:/logs:ro']}}`;
     const apart =
-      "'./data/logs' is inside './data', and each becomes its own volume: files written to one do not appear in the other";
+      "'./data/logs' is inside './data', but davit mounts them separately: files written to one do not appear in the other";
     expect(warnings(load(text("./data:/data"))).join()).toContain(apart);
     expect(warnings(load(text(".:/app"))).join()).toContain("'./data/logs' is inside './'");
     expect(warnings(load(text("./data-2:/data"))).join()).not.toContain("is inside");

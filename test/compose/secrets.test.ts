@@ -24,7 +24,11 @@ describe("secrets that a service uses", () => {
     ],
     ["{environment: DB}", {}, "secrets.db.environment: variable DB is not set"],
     ["{environment: DB}", { environment: { DB: "" } }, "secrets.db.environment: variable DB is empty"],
-    ["{external: true, file: ./db.txt}", {}, "secrets.db: is external, so it has no file: remove one of the two"],
+    [
+      "{external: true, file: ./db.txt}",
+      {},
+      "secrets.db: is external, so it cannot have file: remove that key or 'external'",
+    ],
     ["{}", {}, "secrets.db: needs exactly one of file, environment, external and x-davit.command"],
     ["{x-davit: {}}", {}, "secrets.db.x-davit: needs 'command', whose output is the secret's value"],
   ] as const)(

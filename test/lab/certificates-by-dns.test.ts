@@ -48,7 +48,7 @@ test("a failing DNS hook is reported with its output; once it works, the wildcar
   );
   const failed = await certificate("*.dns.example.com");
   expect(failed?.state).toBe("failing");
-  expect(failed?.trouble).toContain("prove _acme-challenge.dns.example.com by DNS");
+  expect(failed?.trouble).toContain("the DNS hook failed for _acme-challenge.dns.example.com");
   expect(failed?.trouble).toContain("exit code 7: the provider is on holiday");
 
   zone.fail(undefined);

@@ -60,7 +60,7 @@ test("deploying a Compose project uploads its bind-mounted files and makes all s
     "'./data' does not exist, so the container starts with an empty volume, ordinary_data",
     "davit copies './uploads' into volume ordinary_uploads at the first deploy only",
     "'./app.conf' is read-only in the container",
-    "host-gateway is the task's node: containers reach only its published ports",
+    "host-gateway is the task's node: containers can reach its published ports",
   ])
     expect(first.stderr).toContain(warning);
 

@@ -70,7 +70,7 @@ test("uploading the agent binary reports progress and speed, and neither compres
     message: "uploaded the agent (6.0 MB, 2.1 MB/s)",
   });
   expect(notes).toEqual([
-    "compress the agent, once for all hosts",
+    "compress the agent's binary (only once for all hosts)",
     "upload the agent: 6.0 MB",
     "upload the agent: 2.0 of 6.0 MB, 1.4 MB/s",
     "upload the agent: 6.0 of 6.0 MB, 2.1 MB/s",

@@ -108,7 +108,9 @@ describe("network tools", () => {
     const dnf = { packager: "/usr/bin/dnf", features: `${FEATURES} no`, candidates: "moby-engine" };
     expect(checkPreflight(factsOf(dnf), context)[0]?.message).toContain("has no WireGuard");
     const none = { packager: "", docker: "/usr/bin/dockerd\nserver 26.1.0 1.45" };
-    expect(checkPreflight(factsOf(none), context)[0]?.message).toContain("nft, wg, conntrack, haproxy, rsync missing");
+    expect(checkPreflight(factsOf(none), context)[0]?.message).toContain(
+      "the host lacks nft, wg, conntrack, haproxy, rsync",
+    );
   });
 });
 

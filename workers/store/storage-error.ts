@@ -18,7 +18,7 @@ const KNOWN_ERRORS: readonly (readonly [RegExp, string, string])[] = [
   [
     /SQLITE_CORRUPT|SQLITE_NOTADB|malformed|not a database/i,
     "the file is damaged",
-    "keep the file, and start from the newest file of `davit backup`; running containers are not affected",
+    "keep the damaged file, and restore the newest backup made with `davit backup`; running containers are not affected",
   ],
   [
     /SQLITE_BUSY|locked/i,

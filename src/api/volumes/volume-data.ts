@@ -95,7 +95,7 @@ async function prepareMoveCommand(
     } catch (error) {
       if (isBlockedByOldCopy(error, backend.world().state, transfer)) {
         if (deletePrevious) return deletingOldCopies(command);
-        throw new DavitError("conflict", `${error.message} beside the old copy there`, {
+        throw new DavitError("conflict", `${error.message}, because the old copy on that node takes up space`, {
           kind: error.kind,
           hint: "free some space on that node, or use another one. Or add --delete-previous (API: deletePrevious), which deletes the old copy there for good",
         });

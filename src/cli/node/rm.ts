@@ -30,7 +30,10 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   const removedNode = (await listIfSupported(client("GET /v1/removed-nodes"))).find((node) => node.name === ref);
   if (removedNode !== undefined && !(await client("GET /v1/nodes")).some((node) => node.name === ref)) {
     await client("DELETE /v1/removed-nodes/{ref}", { ref: removedNode.id });
-    return printResult(this, `${ref} was removed before; davit leaves its host as it is`);
+    return printResult(
+      this,
+      `${ref} was already removed; davit now forgets it and no longer tries to clean up its host`,
+    );
   }
   const node = await client("GET /v1/nodes/{ref}", { ref });
   const { id, name } = node;

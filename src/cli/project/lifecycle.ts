@@ -155,7 +155,10 @@ async function changeInGroups(
     }
   } finally {
     if (pending.length > 0)
-      printInfo(context, `not changed: ${pending.map(({ name }) => name).join(", ")}; --detach changes all at once`);
+      printInfo(
+        context,
+        `not changed: ${pending.map(({ name }) => name).join(", ")}; with --detach, davit changes all services without waiting`,
+      );
   }
 }
 

@@ -57,7 +57,7 @@ export async function buildImages(
     else if (undoesRollback(deployedServices, storedImages, `${stack.name}_${spec.service}`, spec))
       printInfo(
         context,
-        `warning: ${spec.service} was rolled back, but this uses the image that was sent last; use --build to build it again`,
+        `warning: ${spec.service} was rolled back, but this uses the image that was last uploaded to the cluster; use --build to build it again`,
       );
     else
       reportExistingImage(
@@ -140,7 +140,11 @@ function reportExistingImage(
   isStored: boolean,
   currentDigest: string | undefined,
 ): void {
-  if (isStored) printInfo(context, `${service}: uses the image that was sent last; use --build to build it again`);
+  if (isStored)
+    printInfo(
+      context,
+      `${service}: uses the image that was last uploaded to the cluster; use --build to build it again`,
+    );
   else if (isClusterImage(image))
     throw new DavitError("invalid_input", `cannot deploy ${service}: its image has not been built yet`, {
       hint: "run the same command with --build",

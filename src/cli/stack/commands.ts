@@ -71,7 +71,7 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
   docs: {
     brief: "deploy or update a stack from Compose files",
     fullDescription:
-      "Deploys or updates a stack from Compose files. Unchanged services are not touched, and services that are no longer in the files are removed. With SERVICE it deploys only those services, and removes and restarts no others. --dry-run shows the plan. Without --name the stack is named after the directory. Ctrl-C stops the waiting, not the deployment.",
+      "Deploys or updates a stack from Compose files. Unchanged services are not touched, and services that are no longer in the files are removed. With SERVICE it deploys only those services; other services are neither removed nor restarted. --dry-run shows the plan. Without --name the stack is named after the directory. Ctrl-C stops the waiting, not the deployment.",
   },
   parameters: {
     aliases: { f: "file", p: "name", d: "detach" },

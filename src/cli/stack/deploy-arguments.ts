@@ -15,7 +15,7 @@ export const COMPOSE_UP_FLAGS = {
   },
   removeOrphans: {
     kind: "boolean",
-    brief: "do not ask before all services of the stack are replaced",
+    brief: "do not ask for confirmation when the deployment replaces all services of the stack",
     default: false,
     hidden: true,
   },

@@ -121,7 +121,7 @@ async function upgradeCluster(
   ]);
   const target = targets.get(coordinatorArch);
   if (target === undefined)
-    throw new DavitError("invalid_input", `cannot upgrade: there is no davit for ${facts.machine} on this machine`, {
+    throw new DavitError("invalid_input", `cannot upgrade: this machine has no davit binary for ${facts.machine}`, {
       hint: `put davit-linux-${coordinatorArch ?? facts.machine} next to this program, or name it with --binary`,
     });
   const step = planCoordinator(facts, target, await readSupportedFormats(target.path));

@@ -85,7 +85,7 @@ export function findNodeProblems(
       return [
         {
           where: node.name,
-          message: `its architecture is ${node.platform.arch}, and there is no davit for that on this machine`,
+          message: `its architecture is ${node.platform.arch}, and this machine has no davit binary for that architecture`,
           hint: `put davit-linux-${architecture ?? node.platform.arch} of the same version next to the new davit`,
         },
       ];

@@ -40,7 +40,8 @@ export function readLocalFile(
   path: string,
   name: string,
 ): Contents | undefined {
-  if (isRemote(name)) return reader.problem(at, path, `'${name}' is remote: download it and name the file`);
+  if (isRemote(name))
+    return reader.problem(at, path, `'${name}' is remote: download it and use the path of the local file`);
   const content = read(absolutePath(name, directory, environment["HOME"]));
   if (content.kind === "file") return content;
   const reason = {

@@ -36,7 +36,7 @@ export function readEnvFiles(context: EnvFileContext, node: ComposeNode | undefi
     const file = reader.text(map === undefined ? item : get(map, "path"), keyPath);
     const parse = (text: string): EnvFile =>
       format === "raw" ? parseRawEnvFile(text, environment) : parseEnvFile(text, environment, values);
-    if (file === undefined) reader.problem(item.at, keyPath, "lacks path");
+    if (file === undefined) reader.problem(item.at, keyPath, "needs 'path', the file to read");
     else Object.assign(values, readValuesFile(context, item, keyPath, file, isRequired, parse));
   }
   return values;

@@ -132,7 +132,7 @@ export class LocalMounts {
       this.#input.reader.warning(
         at,
         path,
-        `'${source}' is inside '${outerFolder}', and each becomes its own volume: files written to one do not appear in the other`,
+        `'${source}' is inside '${outerFolder}', but davit mounts them separately: files written to one do not appear in the other`,
       );
   }
 

@@ -38,6 +38,6 @@ function warnAboutHostGateway(reader: Reader, service: MapNode, path: string): v
     reader.warning(
       node.at,
       `${path}.extra_hosts`,
-      "host-gateway is the task's node: containers reach only its published ports, 80 and 443, and no other programs there",
+      "host-gateway is the task's node: containers can reach its published ports and ports 80 and 443, but no other programs on it",
     );
 }

@@ -130,7 +130,11 @@ export class Secrets {
     const sources = SOURCES.filter((source) => nonNull(get(map, source)) !== undefined);
     if (external) {
       if (sources.length === 0) return declaredName ?? key;
-      return reader.problem(keyAt, path, `is external, so it has no ${sources.join(" or ")}: remove one of the two`);
+      return reader.problem(
+        keyAt,
+        path,
+        `is external, so it cannot have ${sources.join(" or ")}: remove that key or 'external'`,
+      );
     }
     const name = declaredName ?? `${this.#stack}_${key}`;
     const conflictingSecret = this.#sources.get(name);

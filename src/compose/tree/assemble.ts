@@ -185,7 +185,7 @@ export class Assembler {
     const paths = names.map((name) => absolutePath(name, project.directory, home));
     const remote = names.find(isRemote);
     if (remote !== undefined)
-      return this.#report(item.at, keyPath, `'${remote}' is remote: download it and name the file`);
+      return this.#report(item.at, keyPath, `'${remote}' is remote: download it and use the path of the local file`);
     const circularPath = paths.find((path) => chain.includes(path));
     if (circularPath !== undefined)
       return this.#report(

@@ -74,7 +74,7 @@ function baseOf(
   const target = targetOf(node);
   if (target === undefined) return report("needs the name of a service, or the keys 'service' and 'file'");
   if (target.file !== undefined && isRemote(target.file))
-    return report(`'${target.file}' is remote: download it and name the file`);
+    return report(`'${target.file}' is remote: download it and use the path of the local file`);
   const baseScope =
     target.file === undefined
       ? scope

@@ -76,5 +76,5 @@ function readPort(reader: Reader, map: MapNode, path: string): number | undefine
 }
 
 function reportMissingPort(reader: Reader, map: MapNode, path: string): undefined {
-  return reader.problem(map.at, path, "needs port, the port inside the container");
+  return reader.problem(map.at, path, "needs 'port' (the port inside the container)");
 }

@@ -104,7 +104,7 @@ function readRoute(
     return reader.problem(
       map.at,
       keyPath,
-      "needs port, the port inside the container, unless expose and ports name only one",
+      "needs 'port' (the port inside the container), unless 'expose' and 'ports' list exactly one TCP port",
     );
   const routePath = (reader.text(get(map, "path"), `${keyPath}.path`) ?? "/").replace(/(?<=.)\/+$/, "");
   if (host === undefined || port === undefined) return undefined;

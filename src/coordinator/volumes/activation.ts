@@ -29,7 +29,8 @@ export async function sourceHistory(
   const prefix = `cannot copy ${volume.name} from ${from.name}`;
   checkNotOnHold(state, volume, prefix);
   const { lineage, nodeIds = [] } = state.volumePin.get(volume.id) ?? {};
-  if (!nodeIds.includes(from.id)) throw new DavitError("conflict", `${prefix}: its data there was given up`);
+  if (!nodeIds.includes(from.id))
+    throw new DavitError("conflict", `${prefix}: that node no longer holds the volume's current data`);
   const assignment = { role: "primary", ...(lineage === undefined ? {} : { lineage }) } as const;
   const history = await store.assignRole(from, { volume: volume.name, assignment });
   if (lineage === undefined || includesGeneration(history.lineage, lineage.generation)) return history;

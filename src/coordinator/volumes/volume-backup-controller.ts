@@ -105,7 +105,8 @@ export class VolumeBackupController extends Controller {
     const { queue, worldOf } = this.context;
     const { restic } = this.#input;
     const readiness = repositoryReadiness(worldOf(queue.state), backupOf(queue.state, volumeId), nodeId, "read");
-    if (readiness.kind !== "proceed") throw new DavitError("unavailable", `list the backups: ${readiness.reason}`);
+    if (readiness.kind !== "proceed")
+      throw new DavitError("unavailable", `cannot list the backups: ${readiness.reason}`);
     return await restic.snapshots(await this.#readTargetOf(readiness), { withSizes: true });
   }
 

@@ -24,7 +24,7 @@ export function putSecret(newSecret: IncomingSecret, replace: boolean): Command<
     const existing = secretNamed(state, name);
     if (existing !== undefined && ownerOfSecret(state, existing) !== undefined)
       throw new DavitError("conflict", `cannot create secret ${name}: it belongs to stack ${existing.stack}`, {
-        hint: "change it at the source named in its Compose file, and deploy the stack; or choose another name",
+        hint: "change the file, variable or command that the Compose file reads it from, and deploy the stack; or choose another name",
       });
     if (existing !== undefined && !replace)
       throw new DavitError("already_exists", `cannot create secret ${name}: it exists`, {

@@ -64,7 +64,7 @@ export function upgradeWaitReason(state: State, { from, to }: VolumeTransfer): s
 export function uncopyableReason(volume: VolumeSpec): string | undefined {
   const { driver, driverOpts } = volume;
   if (driver !== "local") return `its driver ${driver} keeps the data`;
-  if (!isPinnedVolume(volume)) return `it is on a server, which every node can reach`;
+  if (!isPinnedVolume(volume)) return `it is on a file server that every node can reach`;
   const { device } = driverOpts;
   return device === undefined ? undefined : `it is backed by ${device} on its host`;
 }

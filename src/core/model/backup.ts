@@ -50,7 +50,7 @@ export function checkBackup(
   const missingFiles = [...new Set([...REQUIRED_FILES, ...Object.keys(manifest.files)])].filter(
     (name) => !Object.hasOwn(actualFiles, name),
   );
-  if (missingFiles.length > 0) throw invalidBackupError(`${missingFiles.join(" and ")} missing`);
+  if (missingFiles.length > 0) throw invalidBackupError(`it lacks ${missingFiles.join(" and ")}`);
   const changedFiles = Object.entries(manifest.files).filter(
     ([name, file]) => actualFiles[name]?.sha256 !== file.sha256,
   );

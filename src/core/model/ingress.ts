@@ -161,7 +161,8 @@ function pageProblems({ maintenancePage, errorPages }: IngressOptions): readonly
   const unsupported = Object.keys(errorPages ?? {}).filter((status) => !ERROR_PAGE_STATUSES.includes(status));
   return [
     ...unsupported.map(
-      (key) => `error_pages.${key.slice(0, 60)}: is not possible: use one of ${ERROR_PAGE_STATUSES.join(", ")}`,
+      (key) =>
+        `error_pages.${key.slice(0, 60)}: this status cannot have a custom page: use one of ${ERROR_PAGE_STATUSES.join(", ")}`,
     ),
     ...Object.entries(pages).flatMap(([key, page]) =>
       page.length > MAX_PAGE_BYTES || CONTROL_CHARACTER.test(page.replace(/[\r\n]/g, ""))

@@ -204,7 +204,7 @@ function checkFreeAddress({ world }: SchedulingContext, usage: NodeUsage): Filte
   const detail =
     usage.quarantinedAddresses.size === 0
       ? ""
-      : `: ${usage.quarantinedAddresses.size} addresses stay reserved until all nodes have dropped them`;
+      : `: ${usage.quarantinedAddresses.size} addresses stay reserved until all nodes have stopped routing to them`;
   return failure(`has no address left${detail}`, `have no address left${detail}`);
 }
 

@@ -59,7 +59,7 @@ export function describeStep(step: Step, state: State): string {
     case "removeRun":
       return `delete run ${step.run.number} of ${state.service.get(step.run.serviceId)?.name ?? step.run.serviceId}`;
     case "quarantineAddresses":
-      return `routes ${step.generation} no longer contain ${pluralize(step.taskIds.length + step.pendingAddresses.length, "address")}`;
+      return `version ${step.generation} of the routes no longer contains ${pluralize(step.taskIds.length + step.pendingAddresses.length, "address")}`;
     case "freeAddresses":
       return `${pluralize(step.addresses.length, "address")} can be reused: no node routes to it any more`;
     case "removeConfigs":

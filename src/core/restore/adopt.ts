@@ -157,7 +157,7 @@ function reportEmptySlots(draft: AdoptionDraft, endedTasks: readonly Task[]): vo
     if (first === undefined) continue;
     const name = serviceNameOf(first, state);
     draft.addNote(
-      `${name}: ${tasks.length} of its tasks ended after the backup was made, and ${tasks.length === 1 ? "starts" : "start"} again. To remove the service: davit service rm ${name}`,
+      `${name}: ${tasks.length} of its tasks ended after the backup was made and will be started again. To remove the service: davit service rm ${name}`,
     );
   }
 }

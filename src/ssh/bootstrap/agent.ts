@@ -47,7 +47,7 @@ export async function ensureBinary(
 ): Promise<StepOutcome<boolean>> {
   if (installedSha256 === sha256)
     return { value: false, message: `the agent is current (${sha256.slice(0, 12)})`, skipped: true };
-  reportProgress("compress the agent, once for all hosts");
+  reportProgress("compress the agent's binary (only once for all hosts)");
   const gz = await pack();
   const startMs = nowMs();
   let lastProgressAtMs = startMs;

@@ -21,7 +21,7 @@ export async function ensureFirewall(
     if (result.exitCode === 0) continue;
     throw new DavitError(
       "bootstrap_failed",
-      `cannot open ${plan.firewall} on ${shell.target}: ${quoteArgv(argv)}: ${lastLine(result.stderr || result.stdout)}`,
+      `cannot add rules to ${plan.firewall} on ${shell.target}: ${quoteArgv(argv)}: ${lastLine(result.stderr || result.stdout)}`,
       { hint: "run the firewall command on the host to see more, solve the problem, then run the davit command again" },
     );
   }

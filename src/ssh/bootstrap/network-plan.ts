@@ -36,7 +36,7 @@ export function planTools(facts: HostFacts): ToolPlan {
   if (packager === undefined)
     return {
       kind: "impossible",
-      message: `${missingTools.map(({ program }) => program).join(", ")} missing, and the host has neither apt nor dnf to install it with`,
+      message: `the host lacks ${missingTools.map(({ program }) => program).join(", ")}, and has neither apt nor dnf to install packages`,
       hint: "install the missing programs yourself, then run the same command again",
     };
   const unpackagedTool = missingTools.find((tool) => tool[packager] === "");

@@ -186,7 +186,7 @@ describe("nodes and volumes", () => {
     model.run(2_000);
     expect(() => run(model.state, removeVolume("data"))).toThrow(withCode("in_use"));
     run(model.state, deployStack({ ...stackOf("shop", []), volumes: [] }));
-    expect(() => run(model.state, removeVolume("data"))).toThrow("a task that is stopping still has it");
+    expect(() => run(model.state, removeVolume("data"))).toThrow("a task that is stopping still uses it");
     model.run(20_000);
     run(model.state, removeVolume("data"));
     expect([model.state.volume.size, model.state.volumePin.size]).toEqual([0, 0]);

@@ -50,7 +50,7 @@ describe("validation of strings that reach nodes", () => {
     [
       "an error page for no status",
       { ...withTemplate({}), ingress: [{ ...ROUTE, errorPages: { [INJECTED]: "x" } }] },
-      "is not possible: use one of 400",
+      "this status cannot have a custom page: use one of 400",
     ],
     [
       "a control character in a user's name",

@@ -104,7 +104,9 @@ describe("reuse of task addresses", () => {
     stopService(world, "many", acknowledge, n1);
     world.deploy("web", { kind: "replicated", replicas: 1 }, onN1("web"));
     world.planUntilIdle();
-    expect(world.tasks("web")[0]?.waitReason).toContain("addresses stay reserved until all nodes have dropped them");
+    expect(world.tasks("web")[0]?.waitReason).toContain(
+      "addresses stay reserved until all nodes have stopped routing to them",
+    );
     acknowledge(n1, n2);
     world.planUntilIdle();
     expect(world.tasks("web")[0]).toMatchObject({ nodeId: n1, address: expect.stringMatching(/^10\.210\.1\./) });

@@ -44,7 +44,7 @@ test("`volume ls` shows sizes, `volume prune` deletes outdated copies of volume 
   await coordinator.must(["stack", "rm", "sized"]);
   await waitUntil("nothing has the volume", 30_000, async () => {
     const { exitCode, stderr } = await coordinator.cli(["volume", "rm", "sized_data"]);
-    return exitCode === 0 || !stderr.includes("a task that is stopping still has it");
+    return exitCode === 0 || !stderr.includes("a task that is stopping still uses it");
   });
   expect(await coordinator.must(["volume", "ls"])).toContain("there are no volumes");
   for (const host of cluster.nodes) expect(await lab.on(host, "docker volume ls -q")).not.toContain("sized_data");

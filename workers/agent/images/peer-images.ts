@@ -115,7 +115,7 @@ export class PeerImages {
     const get = (headers: Record<string, string>, timeoutMs: number): Promise<Response> => {
       const timer = clock.after(timeoutMs, () => abortController.abort());
       return fetch(url, { headers, signal: abortController.signal, redirect: "error", keepalive: false })
-        .catch(() => Promise.reject(new Error("it has no images, or does not answer")))
+        .catch(() => Promise.reject(new Error("it does not serve images, or does not answer")))
         .finally(() => timer.cancel());
     };
     const challenge = (await get({}, CHALLENGE_TIMEOUT_MS)).headers.get(CHALLENGE_HEADER) ?? "";

@@ -64,7 +64,7 @@ export class EpochStore {
     if (newest !== undefined && !chain.some((epoch) => isSameEpoch(epoch, newest))) {
       return {
         kind: "forked",
-        message: `its data is old or belongs to another cluster: it does not contain epoch ${newest.epoch}, which this node has accepted`,
+        message: `the coordinator's data is old or belongs to another cluster: it does not contain epoch ${newest.epoch}, which this node has accepted`,
       };
     }
     if (newest !== undefined && isSameEpoch(newest, head)) return { kind: "accepted" };

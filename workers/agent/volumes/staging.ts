@@ -15,6 +15,6 @@ export async function createStaging(host: StagingHost, name: string): Promise<st
 
 /** Deletes a staging volume, if it exists. */
 export async function discardStaging({ volumes }: StagingHost, name: string): Promise<void> {
-  invariant(parseStagingName(name) !== undefined, `${name} is the name of a staging volume`);
+  invariant(parseStagingName(name) !== undefined, `${name} is not the name of a staging volume`);
   await volumes.remove(name);
 }

@@ -167,7 +167,7 @@ shift
 running=$(for volume; do docker ps -q --filter "volume=$volume" --filter status=running; done)
 ids=$(cat "$work/paused")
 [ -z "$ids" ] || docker unpause $ids >/dev/null 2>&1 || true
-if [ -n "$running" ]; then echo "its containers ran on before all changes were copied" >&2; exit 1; fi`,
+if [ -n "$running" ]; then echo "its containers resumed before all changes were copied" >&2; exit 1; fi`,
     workDir,
     ...volumes,
   );

@@ -82,7 +82,7 @@ work=$1 key=$2 repository=$3 connect=$4 lock_name=$5 label=$6 result=$7
 shift 7
 mkdir -p -m 700 "$work"
 exec 5>"$work/lock"
-flock -w 60 5 || { echo "an earlier run is still at work" >&2; exit 1; }
+flock -w 60 5 || { echo "an earlier run is still in progress" >&2; exit 1; }
 rm -f "$result"
 if [ -n "\${${SSH_KEY_VARIABLE}-}" ]; then
   (umask 077; printf '%s\\n' "$${SSH_KEY_VARIABLE}" >"$key")

@@ -25,7 +25,7 @@ export function validateIngress(spec: ServiceSpec): readonly ValidationError[] {
   if (ingress.length === 0) return [];
   const problems: string[] = [];
   if (ingress.length > MAX_ROUTES_PER_SERVICE)
-    problems.push(`has ${ingress.length} ingress routes: at most ${MAX_ROUTES_PER_SERVICE}`);
+    problems.push(`has ${ingress.length} ingress routes, but at most ${MAX_ROUTES_PER_SERVICE} are allowed`);
   if (isJobMode(mode)) problems.push("is a job, and jobs cannot have ingress routes");
   const { networkMode } = template.container;
   if (networkMode !== undefined)

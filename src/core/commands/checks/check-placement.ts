@@ -16,7 +16,7 @@ export function validatePlacement({ name, mode, template }: ServiceSpec): readon
     ...(placement.with === name ? ["'with' refers to the service itself: name another service"] : []),
     ...(placement.with !== undefined && mode.kind !== "replicated"
       ? [
-          `with: runs next to the replicas of ${placement.with}, but is ${mode.kind}: only replicated services can do this`,
+          `with: only a replicated service can run next to the replicas of ${placement.with}, and this service is ${mode.kind}`,
         ]
       : []),
     ...contradictions(placement),

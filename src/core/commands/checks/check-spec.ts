@@ -54,7 +54,7 @@ export function checkStack(spec: StackSpec, otherServices: readonly ServiceSpec[
     errors.push({
       code: "too_large",
       where: "services",
-      message: `${spec.services.length} services are more than ${MAX_SERVICES}`,
+      message: `the stack has ${spec.services.length} services, and the limit is ${MAX_SERVICES}`,
     });
   errors.push(...validateUniqueNames(spec));
   for (const service of spec.services) {

@@ -25,7 +25,7 @@ export function rollbackStack(name: string): Command<DeployResult> {
     for (const service of deployed) {
       const target = rollbackTarget(state, service);
       if (target === undefined) {
-        warnings.push(`${service.name} stays, because it has no previous version`);
+        warnings.push(`${service.name} is not rolled back, because it has no previous version`);
         continue;
       }
       if (target.version !== service.previousVersion)
@@ -65,7 +65,7 @@ function servicesOfLastDeployment(state: State, stack: string): readonly Service
 }
 
 function nothingToRollBack(stack: string): DavitError {
-  const reason = "its last deployment is already rolled back, or only created services";
+  const reason = "its last deployment is already rolled back, or it only added new services";
   return new DavitError("conflict", `cannot roll back ${stack}: ${reason}`, {
     hint: "davit rollout history SERVICE lists a service's versions, and davit service rollback SERVICE --to N returns to one",
   });

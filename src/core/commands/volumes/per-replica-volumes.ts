@@ -20,7 +20,7 @@ export function validatePerReplicaVolumes({ services, volumes }: StackSpec): rea
     ...volumes.flatMap(({ name }) => {
       const baseName = /^(.*)\.\d+$/.exec(name)?.[1] ?? "";
       return names.has(baseName)
-        ? [validationError(`volumes.${name}`, `has the name of a replica's own volume of ${baseName}`)]
+        ? [validationError(`volumes.${name}`, `this name is reserved for a per-replica volume of ${baseName}`)]
         : [];
     }),
     ...services.flatMap((service) => validateMounts(service, names)),
@@ -79,7 +79,7 @@ export function checkPerReplicaNames(state: State, { name, perReplica }: VolumeS
   if (conflictingVolume !== undefined)
     throw new DavitError(
       "conflict",
-      `cannot create volume ${name}: a replica's own volume would be ${conflictingVolume.name}`,
+      `cannot create volume ${name}: one of its per-replica volumes would have the same name as the existing volume ${conflictingVolume.name}`,
       {
         hint: "give the volume another name",
       },

@@ -80,7 +80,7 @@ export function verifyBackup({ ref, worldOf }: BackupCommandInput): Command<Volu
     const { volume, node } = resolveDataSource(state, { ref, worldOf }, "try a restore of");
     const before = backupOf(state, volume.id);
     if (before.lastBackup === undefined)
-      throw new DavitError("conflict", `try a restore of ${volume.name}: it has no backup yet`, {
+      throw new DavitError("conflict", `cannot try a restore of ${volume.name}: it has no backup yet`, {
         hint: `make one: davit volume backup ${volume.name}`,
       });
     return requestRun(before, volume, { kind: "verify", nodeId: node.id }, context);

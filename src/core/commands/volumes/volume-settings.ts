@@ -112,5 +112,5 @@ function describeBackupChange({ backup: before }: Settings, { backup: after }: S
   if (deepEqual(before, after)) return undefined;
   if (after === undefined) return "its backups end";
   const endsSchedule = before?.schedule !== undefined && after.schedule === undefined;
-  return endsSchedule ? "its scheduled backups end" : "its backups changed";
+  return endsSchedule ? "its scheduled backups end" : "its backup settings changed";
 }

@@ -44,7 +44,7 @@ export function removeVolume(ref: string, withData = false): Command<Volume> {
       (task) => task.desired === "running" && volumes.some(({ name }) => task.volumes.includes(name)),
     );
     if (isUsedByTask)
-      throw new DavitError("in_use", `cannot remove volume ${volume.name}: a task that is stopping still has it`, {
+      throw new DavitError("in_use", `cannot remove volume ${volume.name}: a task that is stopping still uses it`, {
         hint: "try again when it has stopped",
       });
     const changeSet = new ChangeSet();

@@ -13,7 +13,7 @@ import { planStarts } from "./starts.ts";
 export function planJob(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRunTime: NextRunTime): void {
   const { service, version, tasks } = snapshot;
   const spec = version.spec.job;
-  invariant(spec !== undefined, `job ${service.name} has no job in its specification`);
+  invariant(spec !== undefined, `the specification of job ${service.name} has no job settings`);
   const { job = initialJobState(builder, snapshot, spec), runs } = builder.view.jobOf(service);
   const context: JobContext = { builder, snapshot, spec, runs, job, nextRunTime };
   const stepCountBefore = builder.steps.length;

@@ -20,7 +20,12 @@ export function planTrial(
 ): void {
   const { strategy } = policy;
   if (strategy === undefined) {
-    promote(builder, rollout, "the update continues in batches: its policy has no trial any more", strategy);
+    promote(
+      builder,
+      rollout,
+      "the update continues in batches: its policy no longer has a canary or blue-green strategy",
+      strategy,
+    );
     return;
   }
   const workingCount = workingSlots(newSlots).length;

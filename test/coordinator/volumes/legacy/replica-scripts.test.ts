@@ -119,7 +119,7 @@ test("pausing the containers that use a volume sets a timer that always unpauses
   expect(host.sh("ls running")).toBe("db\ndb2\nweb");
   await host.run(pauseArgv(work, 10, ["data"]));
   host.sh("mv paused/db running/");
-  await expect(host.run(resumeArgv(work, ["data"]))).rejects.toThrow("ran on before all changes were copied");
+  await expect(host.run(resumeArgv(work, ["data"]))).rejects.toThrow("resumed before all changes were copied");
   await host.run(pauseArgv(work, 10, ["nobody"]));
   await host.run(resumeArgv(work, ["nobody"]));
 });

@@ -148,7 +148,7 @@ test("a deploy is rejected if it asks for per-replica volumes or replication on 
   const copied = (changes: Partial<VolumeSpec>): string =>
     refusal({ ...stackOf("shop", []), volumes: [{ ...shared, copy: {}, ...changes }] });
   expect(copied({ copy: { everyMs: 1_000 } })).toContain("copy_every is too short");
-  expect(copied({ driverOpts: nfs })).toContain("it is on a server, which every node can reach");
+  expect(copied({ driverOpts: nfs })).toContain("it is on a file server that every node can reach");
   expect(refusal({ ...stack(1), volumes: [shared] })).toContain("the mount and the volume disagree on perReplica");
   expect(refusal({ ...stack(1), volumes: [volume, { ...shared, name: "shop_data.7" }] })).toContain("shop_data.7");
   shop.run(deployStack(stackOf("shop", [serviceOf("shop", "db", { replicas: 1, volume: "shop_data" })])));

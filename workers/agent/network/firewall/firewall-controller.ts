@@ -200,7 +200,8 @@ export class FirewallController implements NetworkController {
           reason: differenceError,
         });
       const loadError = await host.load(renderRuleset(nextRules));
-      if (loadError !== undefined) throw new DavitError("unavailable", `cannot create the packet rules: ${loadError}`);
+      if (loadError !== undefined)
+        throw new DavitError("unavailable", `cannot create the firewall rules: ${loadError}`);
       this.#reloadedAtMs = clock.bootMs();
     }
     this.#appliedRules = nextRules;
