@@ -2,7 +2,11 @@
 
 import { gzipSync } from "node:zlib";
 import { expect, test, vi } from "vitest";
-import { completeTransfer, recordTransferFailure } from "../../src/core/commands/volumes/volume-transfers.ts";
+import {
+  completeTransfer,
+  endTransfer,
+  recordTransferFailure,
+} from "../../src/core/commands/volumes/volume-transfers.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId, type NodeId } from "../../src/core/model/ids.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
@@ -474,4 +478,45 @@ test("when the node refuses a large upload midway, `volume import` always shows 
   }
   for (let turn = 0; turn < 20; turn++)
     await expect(client.importVolume("shop_data", {}, upload())).rejects.toThrow("not enough disk space");
+});
+
+test("`volume move` reports a move that was given up, even if a second copy is completed right afterwards", async () => {
+  const { backend, client } = await serveMove();
+  const cli = new Harness({ client });
+  const moved = cli.run("volume", "move", "shop_data", "n2");
+  await vi.waitFor(() => expect(cli.stderr).toContain("copying"), { timeout: 20_000 });
+  const [id = ""] = backend.model.state.volumeTransfer.keys();
+  await backend.mutate((state) => {
+    const outcome = endTransfer(asId(id), "the disk is full")(state);
+    const later = outcome.events.map((event) => ({ ...event, type: "volume.copied", message: "complete" }));
+    return { ...outcome, events: [...outcome.events, ...later] };
+  });
+  expect(await moved).toBe(4);
+  expect(cli.stderr).toContain("the disk is full");
+});
+
+test("the old copies of a volume cannot be deleted while the volume moves", async () => {
+  const { backend, client } = await serveMove();
+  const { volumePin, volumeDeletion } = backend.model.state;
+  for (const pin of volumePin.values()) volumePin.set(pin.id, { ...pin, staleNodeIds: [asId("n2")] });
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", "prune", "--yes", "--detach")).toBe(0);
+  await expect(client("DELETE /v1/volumes/{ref}/old-copies", { ref: "shop_data" })).rejects.toThrow("a transfer");
+  expect(volumeDeletion.size).toBe(0);
+});
+
+test("a volume can be neither imported nor moved to a node on which it is being restored", async () => {
+  const { backend, client } = await serveShop();
+  join(backend, "n2");
+  const { volume, volumeBackup } = backend.model.state;
+  for (const [command, node] of [
+    ["import", "n1"],
+    ["move", "n2"],
+  ] as const) {
+    for (const { id } of volume.values())
+      volumeBackup.set(id, { id, run: { id: asId("r"), kind: "restore", sinceMs: 0, nodeId: asId(node) } });
+    const cli = new Harness({ client, stdin: tarOf("touch a").toString("latin1") });
+    expect(await cli.run("volume", command, "shop_data", "--detach")).toBe(4);
+    expect(cli.stderr).toContain("a restore of shop_data is in progress");
+  }
 });

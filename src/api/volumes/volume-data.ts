@@ -17,7 +17,7 @@ import {
 import { recordEmptiedVolume } from "../../core/commands/volumes/volume-backups.ts";
 import { PREVIOUS_DATA_DELETED } from "../../core/facts/volume-backups.ts";
 import { staleDataNodesOf } from "../../core/facts/volume-replicas.ts";
-import { NO_SPACE_REASON } from "../../core/facts/volume-transfers.ts";
+import { checkNoRestore, NO_SPACE_REASON } from "../../core/facts/volume-transfers.ts";
 import { DavitError, isNoSpaceError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Volume } from "../../core/model/records.ts";
@@ -228,6 +228,7 @@ async function receiveVolume(
   checkIndex(`volume ${requestedVolume.name}`, requestedVolume, ifMatch);
   const input: ImportInput = { ...location, ref: requestedVolume.id, worldOf: worldOf(backend) };
   const { volume, node } = resolveImportTarget(backend.world().state, input);
+  checkNoRestore(backend.world().state, volume, node.id, `cannot import ${volume.name}`);
   const release = nodeStreamLimits.acquire(actor, node);
   const imported = await unpack(backend, node.id, volume, upload).finally(release);
   try {

@@ -134,7 +134,9 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
       ? await client("POST /v1/volumes/{ref}/backup/verify", { ref })
       : await client("POST /v1/volumes/{ref}/backup", { ref, body });
     if (await waitForRun(this, ref, requested, flags))
-      await printOutcome(this, (await client("GET /v1/volumes/{ref}", { ref })).id);
+      await printOutcome(this, (await client("GET /v1/volumes/{ref}", { ref })).id, [
+        verify ? "volume.backup_verified" : "volume.backed_up",
+      ]);
   },
 });
 

@@ -243,6 +243,8 @@ function printPruneList(
       const size = withNote(renderSize(sizes, name, node), renderLastUse(lastUsed, node, nowMs));
       printResult(context, `old copy of ${name} on ${node}: ${size}${note}${sizeWarning(facts, name, name, node)}`);
     }
+  if (withStaleData.some(({ oldOn }) => oldOn !== undefined))
+    printInfo(context, "an old copy can have writes that the current data lacks, unless a move has left it");
   for (const { name, nodes, removedNodes = [], replaced } of unused) {
     const locations = [...nodes, ...removedNodes].map((node) => `${renderSize(sizes, name, node)} on ${node}`);
     const size = withNote(

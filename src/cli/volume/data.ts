@@ -25,6 +25,8 @@ export const DELETE_PREVIOUS_FLAG = {
     "if the node has no space for both the new and the previous data, delete the previous data permanently; scale the volume's services to 0 first",
 } as const;
 
+const TRANSFER_OUTCOMES = ["volume.moved", "volume.imported", "volume.transfer_ended"];
+
 type NodeFlags = { readonly node?: string };
 
 /** davit volume export VOLUME > FILE */
@@ -288,12 +290,16 @@ function describeTransfer({ name, services = [], transfer }: VolumeView, inactiv
   return transfer?.message === undefined ? status : `${status}; the last try failed: ${transfer.message}`;
 }
 
-/** Prints the outcome from the volume's last event. Throws `conflict` if the transfer ended without completing. */
-export async function printOutcome(context: CliContext, id: string): Promise<void> {
+/** Prints the volume's last event of these types. Throws `conflict` if it says that a transfer ended without completing. */
+export async function printOutcome(
+  context: CliContext,
+  id: string,
+  types: readonly string[] = TRANSFER_OUTCOMES,
+): Promise<void> {
   const client = await context.client();
   let lastEvent: { readonly type: string; readonly message: string } | undefined;
   for await (const event of client.events({ past: true, type: "volume." }))
-    if (event.subject.id === id && event.type !== "volume.export_failed") lastEvent = event;
+    if (event.subject.id === id && types.includes(event.type)) lastEvent = event;
   if (lastEvent?.type === "volume.transfer_ended")
     throw new DavitError("conflict", lastEvent.message, {
       hint: "the volume's services continue with the previous data",

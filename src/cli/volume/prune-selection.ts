@@ -47,10 +47,11 @@ export function selectForPrune(facts: PruneFacts, { all, force }: PruneOptions):
   };
 }
 
-/** Returns a reason if the volume's current data is in doubt, missing or unreachable. */
+/** Returns a reason if the volume's current data is in doubt, in transfer, missing or unreachable. */
 function unavailableDataReason(facts: PruneFacts, volume: VolumeView): string | undefined {
   const { name, nodes, removedNodes = [], hold } = volume;
   if (hold !== undefined) return `${hold.reason}\n  ${hold.hint}`;
+  if (volume.transfer !== undefined) return "a transfer of its data is in progress";
   const location = [...nodes, ...removedNodes].join(", ");
   // The sizes were measured just now, so they show a deletion that the coordinator has not noticed yet.
   const isMissing = volume.isMissing ?? nodes.some((node) => sizeOf(facts, name, node)?.isMissing);

@@ -2,7 +2,9 @@
 // Pure.
 
 import { isPinnedVolume, type VolumeSpec } from "../model/service-spec.ts";
+import { DavitError } from "../model/errors.ts";
 import type { NodeId, VolumeId } from "../model/ids.ts";
+import type { Volume } from "../model/records.ts";
 import type { VolumeTransfer } from "../model/volume-transfer.ts";
 import type { State } from "../model/world.ts";
 import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../protocol/agent-features.ts";
@@ -67,4 +69,19 @@ export function uncopyableReason(volume: VolumeSpec): string | undefined {
   if (!isPinnedVolume(volume)) return `it is on a file server that every node can reach`;
   const { device } = driverOpts;
   return device === undefined ? undefined : `it is backed by ${device} on its host`;
+}
+
+export function transferInProgressError(prefix: string): DavitError {
+  return new DavitError("conflict", `${prefix}: a transfer of its data is in progress`, {
+    hint: "see davit volume ls",
+  });
+}
+
+/** Throws `conflict` while a restore fills the volume's staging volume on this node, which a move or an import would use too. */
+export function checkNoRestore({ volumeBackup }: State, { id, name }: Volume, nodeId: NodeId, prefix: string): void {
+  const { run } = volumeBackup.get(id) ?? {};
+  if (run?.kind !== "restore" || run.nodeId !== nodeId) return;
+  throw new DavitError("conflict", `${prefix}: a restore of ${name} is in progress`, {
+    hint: `wait until it finishes: davit volume inspect ${name}`,
+  });
 }

@@ -3,7 +3,7 @@
 
 import { volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { volumeHold } from "../../facts/volume-holds.ts";
-import { transferOf } from "../../facts/volume-transfers.ts";
+import { transferInProgressError, transferOf } from "../../facts/volume-transfers.ts";
 import { clusterOf } from "../../facts/nodes.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { Node, Volume } from "../../model/records.ts";
@@ -70,9 +70,7 @@ export function useVolumeData(input: UseInput): Command<Volume> {
     if (hold !== undefined) throw new DavitError("conflict", `${prefix}: ${hold.reason}`, { hint: hold.hint });
     const volumes = volumesToSwitch(state, volume, node.id);
     if ([volume, ...volumes].some(({ id }) => transferOf(state, id) !== undefined))
-      throw new DavitError("conflict", `${prefix}: a transfer of its data is in progress`, {
-        hint: "see davit volume ls",
-      });
+      throw transferInProgressError(prefix);
     const missingVolume = volumes.find((member) => member !== volume && !input.namesOnNode.has(member.name));
     if (missingVolume !== undefined)
       throw new DavitError("conflict", `${prefix}: its services also need ${missingVolume.name}, which is not there`, {

@@ -6,7 +6,14 @@
 import { checkNotOnHold } from "../../facts/volume-holds.ts";
 import { OLD_COPY_REASON, staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { canMountTogether } from "../../facts/per-replica-volumes.ts";
-import { isInUse, transferOf, uncopyableReason, upgradeWaitReason } from "../../facts/volume-transfers.ts";
+import {
+  checkNoRestore,
+  isInUse,
+  transferInProgressError,
+  transferOf,
+  uncopyableReason,
+  upgradeWaitReason,
+} from "../../facts/volume-transfers.ts";
 import { DavitError } from "../../model/errors.ts";
 import { nextLineage } from "../../model/data-history.ts";
 import { idSourceFrom, type NodeId, type VolumeId } from "../../model/ids.ts";
@@ -66,6 +73,7 @@ export function moveVolume({ ref, node, unsuitableNodes, worldOf }: MoveInput): 
     for (const item of volumes)
       checkCopyable(item, item === volume ? prefix : `${prefix}: ${item.name} must move with it`);
     for (const item of volumes) checkMovable(state, item, prefix);
+    for (const item of volumes) checkNoRestore(state, item, to.id, prefix);
     for (const item of [from, to]) checkNodeCanCopy(world, item, prefix);
     const volumeIds = volumes.map(({ id }) => id);
     const reason = targetNodeProblem(world, nowMs, volumeIds, to.id);
@@ -244,10 +252,7 @@ export function resolveImportTarget(
   checkNodeCanCopy(worldOf(state), node, prefix);
   checkNotOnHold(state, volume, prefix);
   checkNoPendingDeletion(state, volume.name, node.id, prefix);
-  if (transferOf(state, volume.id) !== undefined)
-    throw new DavitError("conflict", `${prefix}: a transfer of its data is in progress`, {
-      hint: "see davit volume ls",
-    });
+  if (transferOf(state, volume.id) !== undefined) throw transferInProgressError(prefix);
   const { nodeIds = [], createdOnNodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
   const isGlobal = [...state.service.values()].some(
     (service) => mountsVolume(state, service, volume) && service.mode.kind === "global",

@@ -6,6 +6,7 @@ import { hasReleasedResources, taskName } from "../../facts/tasks.ts";
 import { clusterOf } from "../../facts/nodes.ts";
 import { checkNotOnHold, unknownHostsWithData } from "../../facts/volume-holds.ts";
 import { staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
+import { transferInProgressError, transferOf } from "../../facts/volume-transfers.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -39,6 +40,8 @@ export function removeVolume(ref: string, withData = false): Command<Volume> {
         { hint: "remove the services first" },
       );
     }
+    if ([...state.volumeTransfer.values()].some(({ sourceVolume }) => sourceVolume === volume.name))
+      throw transferInProgressError(`cannot remove volume ${volume.name}`);
     const volumes = volumesToRemove(state, volume);
     const isUsedByTask = [...state.task.values()].some(
       (task) => task.desired === "running" && volumes.some(({ name }) => task.volumes.includes(name)),
@@ -139,6 +142,8 @@ export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volum
 function checkStaleDataIsSafeToDelete(state: State, volume: Volume): void {
   const prefix = `cannot delete the old copies of ${volume.name}`;
   checkNotOnHold(state, volume, prefix);
+  // A deletion goes by name, so a late one would hit the data that the transfer has put in the old copy's place.
+  if (transferOf(state, volume.id) !== undefined) throw transferInProgressError(prefix);
   if (state.volumePin.get(volume.id)?.isMissing === true)
     throw new DavitError("conflict", `${prefix}: its current data is gone, so they may be all that is left`, {
       hint: "davit status shows how to get the data back",

@@ -2,6 +2,8 @@
 
 import { existsSync } from "node:fs";
 import { DavitError } from "../../../../src/core/model/errors.ts";
+import type { VolumeId } from "../../../../src/core/model/ids.ts";
+import { stagingName } from "../../../../src/core/model/staging-volume.ts";
 import type { BackupOperations, ResticRequest } from "../../../../src/core/protocol/backup-calls.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { withOperationLock } from "../operation-lock.ts";
@@ -43,7 +45,9 @@ export function createBackupOperations(run = runCaptured): {
     createSnapshot: exclusive(resticOperation(backUp)),
     markSnapshotIncomplete: resticOperation((restic, { snapshot }) => markIncomplete(restic, snapshot).then(noResult)),
     forgetSnapshots: resticOperation((restic, { keep }) => forgetSnapshots(restic, keep).then(noResult)),
-    restoreSnapshot: exclusive(resticOperation((restic, input) => restoreSnapshot(restic, input).then(noResult))),
+    restoreSnapshot: exclusive(
+      withStaging(resticOperation((restic, input) => restoreSnapshot(restic, input).then(noResult))),
+    ),
     verifySnapshot: exclusive(resticOperation(verifySnapshot)),
     checkBackupFolder: ({ volumes }, request) => checkBackupFolder(volumes, request),
     // Ignore the SFTP server's exit code: restic reports any failure.
@@ -56,6 +60,14 @@ export function createBackupOperations(run = runCaptured): {
 function exclusive<Input, Result>(operation: Operation<Input, Result>): Operation<Input, Result> {
   return (context, request) =>
     withOperationLock(context, `backups of ${request.access.volumeId}`, (inner) => operation(inner, request));
+}
+
+/** Ends an import that is still writing to the volume's staging volume, so that their files do not mix. */
+function withStaging<Input, Result>(operation: Operation<Input, Result>): Operation<Input, Result> {
+  return (context, request) =>
+    withOperationLock(context, stagingName("incoming", request.access.volumeId as VolumeId), (inner) =>
+      operation(inner, request),
+    );
 }
 
 function findSftpServer(): string {
