@@ -181,14 +181,14 @@ async function handshake(
       const isAuthError = error.level === "client-authentication" || /too many authentication/i.test(error.message);
       reject(
         hostKeyFailure ??
-          (isAuthError ? authentication.loginError(target, error.message) : handshakeError(target, error)),
+          (isAuthError ? authentication.loginError(target, error.message) : handshakeError(target, error, options)),
       );
       client.destroy();
     });
     // A tunnelled stream stays half-open until this side closes it too, and keep-alives no longer run on it.
     client.once("end", () => socket.destroy());
     client.once("close", () => {
-      reject(hostKeyFailure ?? handshakeError(target, new Error(lastError)));
+      reject(hostKeyFailure ?? handshakeError(target, new Error(lastError), options));
       for (const jumpHost of jump.toReversed()) jumpHost.close();
     });
     client.once("ready", () =>
@@ -247,7 +247,27 @@ function unreachableError(target: SshTarget, error: Error, timeoutMs: number): D
   });
 }
 
-function handshakeError(target: SshTarget, error: Error): DavitError {
+/** Whether a host accepted the TCP connection, but did not finish the SSH login in time. */
+export function isHandshakeTimeout(error: unknown): boolean {
+  return error instanceof DavitError && isReadyTimeout(error.cause);
+}
+
+/** Whether this is the error that ssh2 raises when its `readyTimeout` expires. */
+function isReadyTimeout(error: unknown): boolean {
+  return error instanceof Error && "level" in error && error.level === "client-timeout";
+}
+
+function handshakeError(target: SshTarget, error: Error, { handshakeTimeoutMs }: ConnectOptions): DavitError {
+  if (isReadyTimeout(error)) {
+    return new DavitError(
+      "ssh_failed",
+      `cannot connect to ${formatTarget(target)}: the SSH login did not finish within ${handshakeTimeoutMs / 1000} s`,
+      {
+        hint: "check whether the host is overloaded, and see the log of its SSH server (journalctl -u ssh)",
+        cause: error,
+      },
+    );
+  }
   if (/no matching host key/i.test(error.message)) {
     return new DavitError(
       "ssh_failed",

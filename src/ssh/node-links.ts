@@ -14,6 +14,7 @@ import {
   type ConnectOptions,
   CONTROL_KEEP_ALIVE,
   type Hop,
+  isHandshakeTimeout,
   type KeepAlive,
 } from "./connection.ts";
 import { dialSocket } from "./dial.ts";
@@ -33,7 +34,11 @@ export type NodeTarget = Pick<Node, "id" | "name" | "address" | "hostKey" | "jum
  * through another node.
  */
 const CONNECT_TIMEOUT_MS = 3_000;
-const HANDSHAKE_TIMEOUT_MS = 5_000;
+/**
+ * Timeouts for the SSH login. Once a node has missed the `normal` one, it gets the `slow` one. Otherwise a small or
+ * overloaded host could never connect.
+ */
+const HANDSHAKE_TIMEOUTS_MS = { normal: 5_000, slow: 30_000 } as const;
 /** Timeout for opening a socket stream. On a responsive host that takes one round trip. */
 const DIAL_TIMEOUT_MS = 5_000;
 
@@ -44,6 +49,7 @@ export type NodeLinksInput = {
   /** PEM text of the cluster's private key. */
   readonly privateKey: string;
   readonly handshakeLimits: HandshakeLimits;
+  readonly handshakeTimeoutsMs?: { readonly normal: number; readonly slow: number };
 };
 
 /** Opens and caches connections to nodes. It does not reconnect automatically: callers retry with their own backoff. */
@@ -51,6 +57,8 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   readonly #input: NodeLinksInput;
   readonly #bulkConnections = new Map<string, BulkConnection>();
   readonly #controlConnections = new Map<string, Connection>();
+  /** The IDs of the nodes whose SSH login has timed out before. */
+  readonly #slowNodeIds = new Set<string>();
   #isClosed = false;
 
   constructor(input: NodeLinksInput) {
@@ -120,6 +128,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   forget(id: string): void {
     this.#controlConnections.get(id)?.close();
     this.#closeBulk(id);
+    this.#slowNodeIds.delete(id);
   }
 
   /** Closes all connections and prevents new ones. */
@@ -187,10 +196,11 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     const nodeHop = this.#hopTo({ user: USER, ...target.address }, target.hostKey, newFingerprint);
     try {
       return await connect(first === undefined ? [nodeHop] : [first, ...rest, nodeHop], {
-        ...this.#connectOptions(keepAlive),
+        ...this.#connectOptions(keepAlive, this.#slowNodeIds.has(target.id)),
         ...(through === undefined ? {} : { through }),
       });
     } catch (error) {
+      if (isHandshakeTimeout(error)) this.#slowNodeIds.add(target.id);
       throw withRemedy(withJumpHostNamed(error, jump), target.name);
     }
   }
@@ -200,13 +210,13 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     return { target, credentials, hostKeyRule: { kind: "pinned", hostKey, newFingerprint } };
   }
 
-  #connectOptions(keepAlive: KeepAlive): ConnectOptions {
-    const { handshakeLimits } = this.#input;
+  #connectOptions(keepAlive: KeepAlive, isSlowHost = false): ConnectOptions {
+    const { handshakeLimits, handshakeTimeoutsMs = HANDSHAKE_TIMEOUTS_MS } = this.#input;
     return {
       handshakeLimits,
       keepAlive,
       connectTimeoutMs: CONNECT_TIMEOUT_MS,
-      handshakeTimeoutMs: HANDSHAKE_TIMEOUT_MS,
+      handshakeTimeoutMs: isSlowHost ? handshakeTimeoutsMs.slow : handshakeTimeoutsMs.normal,
     };
   }
 

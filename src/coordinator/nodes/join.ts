@@ -34,9 +34,9 @@ import type { Coordinator } from "../coordinator.ts";
 
 /**
  * Timeout from committing the node record to the first heartbeat. The agent has already responded, so only the session
- * is missing.
+ * is missing. The time is enough for several SSH logins on a slow host.
  */
-const READY_TIMEOUT_MS = 20_000;
+const READY_TIMEOUT_MS = 90_000;
 /**
  * How long to watch an open session to find out whether its host is alive. If the host is dead, failed keep-alives
  * close the connection within this time.

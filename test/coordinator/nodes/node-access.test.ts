@@ -2,6 +2,7 @@
 
 import { spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
+import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
@@ -34,6 +35,22 @@ const hopOf = ({ target, hostKey }: FakeHost): Node["jump"][number] => ({ ...tar
 function nodeAt(name: string, host: string, port = 22, fields: Partial<Node> = {}): Node {
   return { id: asId(name), name, address: { host, port }, hostKey: OLD_KEY, jump: [], ...fields } as Node;
 }
+
+test("after a node's SSH login has timed out, that node gets more time for its next login", async () => {
+  const silentServer = createServer((socket) => socket.on("error", () => undefined).resume());
+  await new Promise<void>((resolve) => void silentServer.listen(0, "127.0.0.1", resolve));
+  const { port } = silentServer.address() as AddressInfo;
+  const impatientLinks = new NodeLinks({
+    privateKey: clusterKey.privateKey,
+    handshakeLimits: new HandshakeLimits(),
+    handshakeTimeoutsMs: { normal: 10, slow: 20 },
+  });
+  const login = (name: string) => impatientLinks.readHostKeys(nodeAt(name, "127.0.0.1", port));
+  await expect(login("n1")).rejects.toThrow("the SSH login did not finish within 0.01 s");
+  await expect(login("n1")).rejects.toThrow("the SSH login did not finish within 0.02 s");
+  await expect(login("n2")).rejects.toThrow("the SSH login did not finish within 0.01 s");
+  silentServer.close();
+});
 
 test("when a host key changes, the error shows the command to accept the new key, and that command accepts only this key's fingerprint", async () => {
   const host = await startHost();
