@@ -17,7 +17,7 @@ test("an admin can add a webhook, copy its key, test it, read the message and re
   await dialog.getByLabel("Kind").selectOption("webhook");
   await dialog.getByLabel("Address").fill("no address");
   await page.keyboard.press("Enter");
-  await expectText(dialog.getByRole("alert"), "URL");
+  await expectText(dialog.getByRole("alert"), "write it like https:");
   await dialog.getByLabel("Address").fill(`${receiver.url}/secret-path`);
   await page.keyboard.press("Enter");
   await expectText(main.getByLabel("Signing key"), "whsec_");
