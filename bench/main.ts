@@ -1,6 +1,6 @@
 // Runs the benchmarks on three lab hosts, each with its baseline in the same run. Prints a table, writes it as JSON,
 // and exits with 1 if a target is missed. Usage: npm run bench [-- [--runs N] [replicas] [healing] [idle] [api] [joins]
-// [compose] [dashboard] [names] [packets] [routes] [ingress] [waking] [functions] [swarm] [volumes] [restore]]
+// [compose] [dashboard] [names] [packets] [routes] [ingress] [waking] [functions] [logs] [swarm] [volumes] [restore]]
 
 import { mkdirSync, writeFileSync } from "node:fs";
 import { cpus, totalmem } from "node:os";
@@ -13,6 +13,7 @@ import { measureApi } from "./api.ts";
 import { measureCompose } from "./compose.ts";
 import { measureDashboard } from "./dashboard.ts";
 import { measureFunctions } from "./functions.ts";
+import { measureLogSearch } from "./logs.ts";
 import { measureIngress } from "./ingress.ts";
 import { measureJoins } from "./joins.ts";
 import { measureNames } from "./names.ts";
@@ -46,6 +47,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   ingress: inCluster(measureIngress),
   waking: inCluster(measureWaking),
   functions: inCluster(measureFunctions),
+  logs: inCluster(measureLogSearch, 1),
   swarm: inCluster(measureAgainstSwarm),
   volumes: inCluster(measureVolumes, 2),
   restore: inCluster(measureRestore, 10),

@@ -47,6 +47,8 @@ export type EngineContainer = {
   /** The result of the image's own HEALTHCHECK, if it has one. `answer` is the check's output. */
   readonly engineHealth?: { readonly status: "starting" | "healthy" | "unhealthy"; readonly answer: string };
   readonly tty?: boolean;
+  /** The host path of the log, if it consists of uncompressed files of Docker's json-file driver. */
+  readonly logPath?: string;
   /** The host PID of the main process. Absent while the container is not running. */
   readonly pid?: number;
   /** TCP ports that are exposed by the image or by the container's configuration. */

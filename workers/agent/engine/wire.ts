@@ -32,7 +32,11 @@ export type InspectJson = {
   };
   readonly Mounts?: readonly { readonly Name?: string; readonly Source: string }[] | null;
   readonly NetworkSettings?: { readonly SandboxKey?: string };
-  readonly HostConfig?: { readonly NetworkMode?: string };
+  readonly HostConfig?: {
+    readonly NetworkMode?: string;
+    readonly LogConfig?: { readonly Config?: Readonly<Record<string, string>> | null };
+  };
+  readonly LogPath?: string;
   readonly State: {
     readonly Status: string;
     readonly Pid?: number;
@@ -139,6 +143,7 @@ export function readContainer(json: InspectJson): EngineContainer {
     oomKilled: State.OOMKilled,
     error: State.Error,
     tty: json.Config.Tty ?? false,
+    ...jsonLogPathOf(json),
     declaredPorts: Object.keys(json.Config.ExposedPorts ?? {})
       .map(parsePort)
       .filter(({ protocol }) => protocol === "tcp")
@@ -198,4 +203,10 @@ export function readRegistrySettings({ RegistryConfig, HttpsProxy = "", NoProxy 
 function readTime(text: string): number | undefined {
   const ms = Date.parse(text);
   return Number.isNaN(ms) || ms <= 0 ? undefined : ms;
+}
+
+/** Docker names the file of its json-file driver `ID-json.log`. With `compress`, the rotated files have another format. */
+function jsonLogPathOf({ LogPath = "", HostConfig }: InspectJson): Pick<EngineContainer, "logPath"> {
+  const isCompressed = (HostConfig?.LogConfig?.Config?.["compress"] ?? "false") !== "false";
+  return LogPath.endsWith("-json.log") && !isCompressed ? { logPath: LogPath } : {};
 }

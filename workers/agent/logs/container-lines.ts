@@ -1,19 +1,41 @@
-// Reads the past lines of a container from the engine, in batches and with the time format of the archive.
+// Reads the past lines of a container in batches and with the time format of the archive.
 
 import { toLogTime } from "../../../src/core/logs/line-filter.ts";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
 import { type LogLine, LogLineSplitter } from "../http/log-lines.ts";
+import { openLogFiles, readLogFiles } from "./json-log-files.ts";
 
 /** `finalLine` is a line from davit that follows the container's output, such as the reason for a kill. */
-export type ContainerSource = { readonly containerId: string; readonly tty: boolean; readonly finalLine?: LogLine };
+export type ContainerSource = {
+  readonly containerId: string;
+  readonly tty: boolean;
+  readonly logPath?: string;
+  readonly finalLine?: LogLine;
+};
 
 /** A batch is yielded when the engine has sent this many bytes for it. */
 const BATCH_BYTES = 64 * 1024;
 
+type ReadOptions = { readonly tail?: number; readonly sinceMs?: number };
+
+/** Reads the log's files if possible, because that is faster. The result can then include lines before `sinceMs`. */
 export async function* readContainerLines(
   engine: Pick<ContainerEngine, "logs">,
-  { containerId, tty, finalLine }: ContainerSource,
-  options: { readonly tail?: number; readonly sinceMs?: number },
+  source: ContainerSource,
+  options: ReadOptions,
+  signal: AbortSignal,
+): AsyncGenerator<readonly LogLine[]> {
+  const { logPath, finalLine } = source;
+  // The engine finds the last lines without reading the others.
+  const files = logPath === undefined || options.tail !== undefined ? [] : await openLogFiles(logPath);
+  yield* files.length > 0 ? readLogFiles(files) : readFromEngine(engine, source, options, signal);
+  if (finalLine !== undefined) yield [{ ...finalLine, at: toLogTime(finalLine.at) }];
+}
+
+async function* readFromEngine(
+  engine: Pick<ContainerEngine, "logs">,
+  { containerId, tty }: ContainerSource,
+  options: ReadOptions,
   signal: AbortSignal,
 ): AsyncGenerator<readonly LogLine[]> {
   const splitter = new LogLineSplitter();
@@ -33,5 +55,5 @@ export async function* readContainerLines(
     batch = [];
     batchBytes = 0;
   }
-  yield [...batch, ...[...splitter.end(), ...(finalLine === undefined ? [] : [finalLine])].map(withTime)];
+  yield [...batch, ...splitter.end().map(withTime)];
 }

@@ -16,7 +16,8 @@ export async function containerSource(
 ): Promise<ContainerSource> {
   const tty = (container.tty ?? (await engine.inspectContainer(container.id))?.tty) === true;
   const finalLine = oomKillLine(container, assignment);
-  return { containerId: container.id, tty, ...(finalLine !== undefined && { finalLine }) };
+  const { id: containerId, logPath } = container;
+  return { containerId, tty, ...(logPath !== undefined && { logPath }), ...(finalLine !== undefined && { finalLine }) };
 }
 
 export function oomKillLine(container: ObservedContainer, assignment: TaskAssignment | undefined): LogLine | undefined {

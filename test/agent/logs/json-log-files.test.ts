@@ -1,0 +1,45 @@
+// Tests reading a container's log directly from the files of Docker's json-file driver.
+
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { readContainerLines } from "../../../workers/agent/logs/container-lines.ts";
+
+const engine = {
+  async *logs() {
+    yield { stream: "stdout", bytes: Buffer.from("2026-01-01T00:00:00.000000000Z from the API\n") } as const;
+  },
+};
+
+function entry(log: string, seconds: string, stream = "stdout"): string {
+  return `${JSON.stringify({ log, stream, time: `2026-01-01T00:00:${seconds}Z` })}\n`;
+}
+
+async function read(files: Readonly<Record<string, string>>): Promise<string[]> {
+  const folder = mkdtempSync(join(tmpdir(), "davit-json-log-"));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text);
+  const source = { containerId: "c", tty: false, logPath: join(folder, "c.log") };
+  const batches = await Array.fromAsync(readContainerLines(engine, source, {}, new AbortController().signal));
+  return batches.flat().map(({ at, stream, text }) => `${at.slice(17)} ${stream} ${text}`);
+}
+
+test("rotated files are read in order, parts of long lines are joined, and damaged entries are skipped", async () => {
+  expect(
+    await read({
+      "c.log.2": entry("first\r\n", "01"),
+      "c.log.1": entry("long ", "02.5") + entry("größer\n", "03.25", "stderr"),
+      "c.log": `${entry("line\n", "02.5")}{"log":"cut o\n\0\0${entry("no newline", "04.123456789")}{"log":"being wr`,
+    }),
+  ).toEqual([
+    "01.000000000Z stdout first",
+    "03.250000000Z stderr größer",
+    "02.500000000Z stdout long line",
+    "04.123456789Z stdout no newline",
+  ]);
+});
+
+test("if the file cannot be opened, the log is read through Docker's API", async () => {
+  expect(await read({})).toEqual(["00.000000000Z stdout from the API"]);
+});

@@ -1,0 +1,85 @@
+// Reads a container's log from the files of Docker's json-file driver. Docker's API sends each line by itself, which
+// takes about ten times as long. Each line of a file is one entry: {"log":"text\n","stream":"stdout","time":"…"}.
+
+import { type FileHandle, open } from "node:fs/promises";
+import { toLogTime } from "../../../src/core/logs/line-filter.ts";
+import { type LogLine, MAX_LINE_CHARS } from "../http/log-lines.ts";
+
+const CHUNK_BYTES = 256 * 1024;
+
+type Entry = { readonly log: string; readonly stream: string; readonly time: string };
+
+/**
+ * Opens the log and its rotated files (`path.1` is the newest of those), and returns them oldest first. Returns none if
+ * the log cannot be opened. Once they are open, a rotation or the container's removal does not disturb the reading.
+ */
+export async function openLogFiles(path: string): Promise<readonly FileHandle[]> {
+  const filesByInode = new Map<number, FileHandle>();
+  for (let number = 0; ; number++) {
+    const file = await open(number === 0 ? path : `${path}.${number}`).catch(() => undefined);
+    if (file === undefined) return [...filesByInode.values()].reverse();
+    // If Docker rotates the files now, one of them appears under two names.
+    const { ino } = await file.stat();
+    if (filesByInode.has(ino)) await file.close();
+    else filesByInode.set(ino, file);
+  }
+}
+
+/** Yields the lines of the files in batches, and closes the files. */
+export async function* readLogFiles(files: readonly FileHandle[]): AsyncGenerator<readonly LogLine[]> {
+  const joiner = new EntryJoiner();
+  try {
+    for (const file of files) {
+      let rest = "";
+      for await (const chunk of file.createReadStream({
+        encoding: "utf8",
+        highWaterMark: CHUNK_BYTES,
+        autoClose: false,
+      })) {
+        const texts = `${rest}${chunk as string}`.split("\n");
+        rest = texts.pop() ?? "";
+        yield joiner.push(texts);
+      }
+    }
+    yield joiner.end();
+  } finally {
+    await Promise.all(files.map((file) => file.close()));
+  }
+}
+
+/** Joins entries to lines. Docker stores a long line as several entries, and only the last ends with a newline. */
+class EntryJoiner {
+  readonly #unfinished = new Map<LogLine["stream"], LogLine>();
+
+  push(texts: readonly string[]): readonly LogLine[] {
+    const lines: LogLine[] = [];
+    for (const json of texts) {
+      const entry = parseEntry(json);
+      if (entry === undefined) continue;
+      const stream = entry.stream === "stderr" ? "stderr" : "stdout";
+      const start = this.#unfinished.get(stream);
+      const at = start?.at ?? toLogTime(entry.time);
+      const text = (start?.text ?? "") + entry.log;
+      if (start !== undefined) this.#unfinished.delete(stream);
+      if (text.endsWith("\n")) lines.push({ stream, at, text: text.slice(0, text.endsWith("\r\n") ? -2 : -1) });
+      else if (text.length > MAX_LINE_CHARS) lines.push({ stream, at, text });
+      else this.#unfinished.set(stream, { stream, at, text });
+    }
+    return lines;
+  }
+
+  /** Returns the output that has no final newline. */
+  end(): readonly LogLine[] {
+    return [...this.#unfinished.values()];
+  }
+}
+
+/** Returns undefined for a damaged entry. A power cut or a full disk can leave one. */
+function parseEntry(json: string): Entry | undefined {
+  try {
+    const entry = JSON.parse(json.slice(json.indexOf("{"))) as Partial<Entry>;
+    return typeof entry.log === "string" && typeof entry.time === "string" ? (entry as Entry) : undefined;
+  } catch {
+    return undefined;
+  }
+}
