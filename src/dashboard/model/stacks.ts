@@ -3,7 +3,7 @@
 import type { ServiceView } from "../../contract/services.ts";
 import { functionStackName, isFunction } from "../../core/model/function.ts";
 import { type Cluster, sortedByName } from "./cluster.ts";
-import { runStatus, serviceStatus, type Status, type Tone } from "./status.ts";
+import { serviceStatus, type Status, type Tone } from "./status.ts";
 
 /** A service, a job or a task. */
 type Workload = { readonly name: string; readonly stack?: string; readonly image: string };
@@ -51,16 +51,17 @@ export function groupServices(services: Iterable<ServiceView>): readonly Service
   return groups.filter((group) => group.services.length > 0);
 }
 
-/** Returns the worst status among the services, and says how many have it unless all do. A job counts if it failed. */
-export function stackStatus(cluster: Cluster, services: readonly ServiceView[]): Status {
-  const statuses = services.map((service): Status => {
-    const job = cluster.jobs.get(service.id);
-    if (job === undefined) return serviceStatus(cluster, service);
-    return runStatus(job.lastRun)[0] === "bad" ? ["bad", "failed"] : ["quiet", "only jobs"];
-  });
+/**
+ * Returns the worst status among the services, and says how many have it unless all do. A failed job counts only if no
+ * service is down.
+ */
+export function stackStatus(cluster: Cluster, members: readonly ServiceView[]): Status {
+  const statuses = members.filter(({ id }) => !cluster.jobs.has(id)).map((service) => serviceStatus(cluster, service));
   const [worst] = statuses.toSorted(([a], [b]) => TONES_WORST_FIRST.indexOf(a) - TONES_WORST_FIRST.indexOf(b));
-  const [tone, label]: Status = worst ?? ["quiet", "empty"];
+  const [tone, label]: Status = worst ?? ["quiet", "only jobs"];
+  const hasFailedJob = members.some(({ id }) => cluster.jobs.get(id)?.lastRun?.state === "failed");
+  if (hasFailedJob && tone !== "bad") return ["bad", "a job failed"];
   const count = statuses.filter((status) => status[1] === label).length;
-  const isSummary = tone === "good" || tone === "quiet" || count === statuses.length;
-  return [tone, isSummary ? label : `${count} of ${statuses.length}: ${label}`];
+  const appliesToAll = tone === "good" || tone === "quiet" || count === statuses.length;
+  return [tone, appliesToAll ? label : `${label}: ${count} of ${statuses.length} services`];
 }

@@ -31,7 +31,7 @@ const MAX_PARALLEL_CALLS = 16;
 type DeploymentsProps = { readonly stack: string; readonly services: readonly ServiceView[] };
 
 export function Deployments({ stack, services }: DeploymentsProps): VNode {
-  const refreshKey = services.map(({ id, index, rolloutState }) => `${id} ${index} ${rolloutState}`).join();
+  const refreshKey = services.map(({ id, index, rolloutState, running }) => [id, index, rolloutState, running]).join();
   const { value, failure } = useLoaded(() => loadHistories(services), [refreshKey]);
   const [deployments, showMoreButton] = useShowMore(deploymentsOf(value ?? []), INITIAL_DEPLOYMENT_COUNT);
   if (value === undefined) return <LoadingOrFailure failure={failure} description="the deployments" />;
@@ -63,7 +63,7 @@ type PanelProps = { readonly deployment: Deployment; readonly services: readonly
 
 function DeploymentPanel({ deployment: { createdAt, by, source, versions }, services, children }: PanelProps): VNode {
   return (
-    <article class="panel" aria-label={`Deployment of ${createdAt}`}>
+    <article class="panel deployment" aria-label={`Deployment of ${createdAt}`}>
       <div class="row">
         <b>
           <DateTime at={createdAt} />
@@ -77,13 +77,19 @@ function DeploymentPanel({ deployment: { createdAt, by, source, versions }, serv
       </div>
       <Table
         itemsName="changes"
+        hasNoFilter
         rows={versions}
         keyOf={({ service, version }) => `${service} ${version}`}
         columns={{
           Service: ({ service }) => <a href={href("services", service, "versions")}>{titleOf("services", service)}</a>,
           Version: ({ version }) => version,
           State: (entry) => <Badge status={versionStatus(entry, services)} />,
-          Change: describeChange,
+          Change: (entry) => (
+            <>
+              {describeChange(entry)}
+              {!entry.stable && entry.outcome && <p class="dim">Result: {entry.outcome.message}</p>}
+            </>
+          ),
         }}
       />
     </article>
@@ -96,9 +102,10 @@ function describeChange({ version, image, changes, reason }: DeployedVersion): s
 }
 
 function versionStatus(
-  { service: name, isCurrent, stable }: DeployedVersion,
+  { service: name, isCurrent, stable, running = 0 }: DeployedVersion,
   services: readonly ServiceView[],
 ): Status {
+  if (!isCurrent && running > 0) return ["busy", "still runs"];
   if (!isCurrent) return stable ? ["quiet", "replaced"] : ["warn", "replaced, never ran well"];
   const { rolloutState, problem } = services.find((service) => service.name === name) ?? {};
   if (rolloutState === "paused" || rolloutState === "rollback_paused") return ["warn", "update paused"];

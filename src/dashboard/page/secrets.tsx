@@ -22,7 +22,8 @@ export function Secrets({ cluster }: PageProps): VNode {
     <>
       <Heading title="Secrets">{mayChange({}) && <ChangeButton isMain change={CREATE_SECRET} />}</Heading>
       <p class="tools dim">
-        davit never shows a value. A secret of a stack gets a new value when you deploy its Compose file.
+        davit never shows a value. A secret of a stack gets a new value when you deploy its Compose file. You can remove
+        a secret once nothing uses it.
       </p>
       {value === undefined ? (
         <LoadingOrFailure failure={failure} description="the secrets" />

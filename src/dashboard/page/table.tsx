@@ -16,9 +16,11 @@ type TableProps<Row> = {
   readonly textOf?: (row: Row) => string;
   readonly columns: Readonly<Record<string, (row: Row) => ComponentChildren>>;
   readonly hint?: string;
+  /** Set for one of many small tables on a page. */
+  readonly hasNoFilter?: boolean;
 };
 
-export function Table<Row>({ itemsName: of, rows, keyOf, textOf, columns, hint }: TableProps<Row>): VNode {
+export function Table<Row>({ itemsName: of, rows, keyOf, textOf, columns, hint, hasNoFilter }: TableProps<Row>): VNode {
   const [filterInput, matchesFilter] = useFilter(`Filter ${of}`);
   const matchingRows = rows.filter((row) => matchesFilter(String((textOf ?? keyOf)(row))));
   const [visibleRows, showMoreButton] = useShowMore(matchingRows, INITIAL_ROW_COUNT);
@@ -31,7 +33,7 @@ export function Table<Row>({ itemsName: of, rows, keyOf, textOf, columns, hint }
     );
   return (
     <>
-      {(rows.length >= MIN_ROWS_FOR_FILTER || matchingRows.length < rows.length) && (
+      {!hasNoFilter && (rows.length >= MIN_ROWS_FOR_FILTER || matchingRows.length < rows.length) && (
         <div class="row tools">
           {filterInput}
           <span class="dim">
@@ -43,7 +45,7 @@ export function Table<Row>({ itemsName: of, rows, keyOf, textOf, columns, hint }
         <thead>
           <tr>
             {cells.map(([title]) => (
-              <th>{title}</th>
+              <th data-title={title}>{title}</th>
             ))}
           </tr>
         </thead>

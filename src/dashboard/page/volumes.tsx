@@ -31,7 +31,11 @@ export function Volumes(props: PageProps): VNode {
         rows={dataVolumes(props.cluster)}
         keyOf={({ name }) => name}
         columns={{
-          Volume: ({ name }) => <Link page="volumes" name={name} />,
+          Volume: ({ name, replaced }) => (
+            <>
+              <Link page="volumes" name={name} /> {replaced && <Badge status={["quiet", "stale data"]} />}
+            </>
+          ),
           "Data on": ({ nodes, transfer }) => (
             <span class="row">
               {nodes.length === 0 ? "no node yet" : <Links page="nodes" names={nodes} />}
@@ -41,7 +45,7 @@ export function Volumes(props: PageProps): VNode {
           "Used by": ({ services = [] }) =>
             services.length === 0 ? "nothing" : <Links page="services" names={services} />,
           "Second copy": (volume) => renderSecondCopy(volume) ?? "none",
-          State: (volume) => <Badge status={volume.replaced ? ["quiet", "stale data"] : backupStatus(volume)} />,
+          Backups: (volume) => volume.replaced === undefined && <Badge status={backupStatus(volume)} />,
         }}
       />
     </>
