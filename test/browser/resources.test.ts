@@ -134,7 +134,7 @@ test("the dashboard starts a backup, shows its progress and result, and reports 
     throw new DavitError("unavailable", "the repository is not mounted");
   };
   await backend.mutate(recordRunFailure(await requestedRun(shop), "<b>no room</b>", true));
-  await expectText(operation, /The backup failed.*<b>no room<\/b>/);
+  await expectText(main, /<b>no room<\/b>.*The backup failed/);
   await expectText(page.getByRole("alert"), "the repository is not mounted");
   backend.snapshotsOf = snapshotsOf;
   await page.getByRole("button", { name: "Try again" }).click();
@@ -159,7 +159,7 @@ test("a volume restore in the dashboard says what it will replace, uses the chos
 
   await submitDialog(olderSnapshot, "Restore");
   await backend.mutate(recordRunFailure(await requestedRun(shop), "no room on n1", true));
-  await expectText(operation, /The restore failed.*no room on n1/);
+  await expectText(main, /no room on n1.*The restore failed/);
   await submitDialog(olderSnapshot, "Restore");
   await expectText(operation, "The restore is running");
   await finishDownload(shop);

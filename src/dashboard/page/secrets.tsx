@@ -114,7 +114,7 @@ const CREATE_SECRET: Change = {
   },
 };
 
-function changeSecret({ name, services }: SecretView): Change {
+function changeSecret({ name, services, volumes }: SecretView): Change {
   return {
     verb: "Change value",
     subject: name,
@@ -123,7 +123,17 @@ function changeSecret({ name, services }: SecretView): Change {
         ? "The new value replaces the present one. No service uses this secret."
         : `davit makes a new version of ${services.join(", ")} and replaces the tasks.`,
     successMessage: `The value of ${name} was saved`,
-    fields: <ValueFields />,
+    fields: (
+      <>
+        {volumes && (
+          <p class="notice warn">
+            The backups of {volumes.join(", ")} need this secret. If they are encrypted with it, davit refuses the
+            change.
+          </p>
+        )}
+        <ValueFields />
+      </>
+    ),
     run: async (_field, form) =>
       await callApi("PUT /v1/secrets/{name}", { name, body: { data: await readValue(form), replace: true } }),
   };

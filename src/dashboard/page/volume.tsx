@@ -6,7 +6,7 @@ import { formatBytes } from "../../cli/render/units.ts";
 import type { EventView } from "../../contract/system.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 import { backupStatus, progressOf, resultOf } from "../model/backups.ts";
-import { type Cluster, sortedByName } from "../model/cluster.ts";
+import { type Cluster, problemsOf, sortedByName } from "../model/cluster.ts";
 import { runStatus, serviceStatus } from "../model/status.ts";
 import {
   Badge,
@@ -59,7 +59,7 @@ export function VolumePage({ cluster, name }: PageProps): VNode {
       <Notices cluster={cluster} page="volumes" name={name} />
       {hasBackups && (
         <>
-          <LastOperation volume={volume} />
+          <LastOperation cluster={cluster} volume={volume} />
           <h2>Snapshots</h2>
           <Snapshots cluster={cluster} volume={volume} />
           <StaleDataTable cluster={cluster} volume={volume} />
@@ -114,7 +114,7 @@ export function renderSecondCopy({ copy }: VolumeView): VNode | undefined {
 }
 
 /** Results come from the coordinator's events, so they also appear after a reload, or if somebody else asked. */
-function LastOperation({ volume }: { readonly volume: VolumeView }): VNode {
+function LastOperation({ cluster, volume }: VolumeProps): VNode {
   const { items: events, failure } = useStream(
     "GET /v1/events",
     { type: "volume.", last: SEARCHED_EVENT_COUNT },
@@ -128,6 +128,12 @@ function LastOperation({ volume }: { readonly volume: VolumeView }): VNode {
   const since = [lastSeenStart.current, useStore(requestTimeStore).get(volume.id) ?? ""].sort().at(-1);
   const progress = progressOf(volume);
   const activity = progress ?? resultOf(volume, events, since);
+  // the notice of a problem already gives the reason for a failure
+  const isShownAsProblem = (detail: string): boolean =>
+    activity?.tone === "bad" &&
+    problemsOf(cluster).some(
+      ({ subject, reason }) => subject.name === volume.name && reason && detail.endsWith(reason),
+    );
   return (
     <>
       <FailureNotice failure={failure} />
@@ -142,9 +148,7 @@ function LastOperation({ volume }: { readonly volume: VolumeView }): VNode {
               </span>
             </p>
             {progress && <progress aria-label={progress.title} />}
-            {activity.details.map((detail) => (
-              <p>{detail}</p>
-            ))}
+            {activity.details.map((detail) => !isShownAsProblem(detail) && <p>{detail}</p>)}
           </div>
         )}
       </section>
@@ -160,7 +164,7 @@ function Snapshots({ cluster, volume }: VolumeProps): VNode {
   const { value, failure, isReloading } = useQuery("GET /v1/volumes/{ref}/snapshots", { ref }, refreshKey);
   if (failure !== undefined && !isReloading)
     return (
-      <FailureNotice failure={failure}>
+      <FailureNotice failure={{ ...failure, message: `cannot list the snapshots: ${failure.message}` }}>
         <div>
           <button onClick={() => setAttempt(attempt + 1)}>Try again</button>
         </div>
