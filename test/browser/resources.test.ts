@@ -41,7 +41,7 @@ test("a stack's page lists its deployments, and rolls back the newest one after 
   await expectText(main, /shop_data.*shop_worker.*Jobs.*shop_report/);
   await page.getByRole("link", { name: "Deployments" }).click();
   const deployments = page.getByRole("article");
-  await expectText(deployments.first(), /by owner.*shop_api2rolling outimage api:3.1 → api:3.2$/);
+  await expectText(deployments.first(), /by owner.*shop_api2rolling outimage api:3.1 → api:3.2.*waits to be promoted$/);
   await expectText(deployments.last(), /shop_cache1currentcreated with image redis:7/);
   await page.getByRole("button", { name: "Roll back" }).click();
   await expectText(page.getByRole("dialog"), "shop_api: version 2 → 1");
