@@ -13,6 +13,8 @@ export class Outbox {
   #bufferedChars = 0;
   #droppedCount = 0;
   #isPageBusy = false;
+  #isCancelled = false;
+  #onRoom: () => void = () => undefined;
 
   constructor(send: Send) {
     this.#send = send;
@@ -29,6 +31,18 @@ export class Outbox {
     if (!this.#isPageBusy) this.flush();
   }
 
+  /** Resolves when the buffer is at most half full. A sender that waits for this after each item loses none. */
+  async waitForRoom(): Promise<void> {
+    if (this.#isCancelled || this.#bufferedChars <= MAX_BUFFERED_CHARS / 2) return;
+    await new Promise<void>((resolve) => (this.#onRoom = resolve));
+  }
+
+  /** Releases a waiting sender for good. Called when the page will ask for no more items. */
+  stopWaiting(): void {
+    this.#isCancelled = true;
+    this.#onRoom();
+  }
+
   /** Sends the buffered items. Called when the page asks for more, and when the stream ends. */
   flush(): void {
     const items = this.#buffer.map(({ item }) => item);
@@ -37,5 +51,6 @@ export class Outbox {
     this.#buffer = [];
     this.#bufferedChars = 0;
     this.#droppedCount = 0;
+    this.#onRoom();
   }
 }

@@ -82,10 +82,13 @@ export type Upload = {
 
 type TerminalSize = { readonly cols: number; readonly rows: number };
 
-/** A call that the page opens: a single API request ("ask"), an event stream ("follow"), a deploy or a shell. */
+/**
+ * A call that the page opens: a single API request ("ask"), an event stream ("follow"), a deploy or a shell. A
+ * `lossless` stream waits for a slow page; other streams drop their oldest items.
+ */
 export type Call =
   | { readonly kind: "ask"; readonly route: RequestRoute; readonly input: unknown }
-  | { readonly kind: "follow"; readonly route: StreamRoute; readonly input: unknown }
+  | { readonly kind: "follow"; readonly route: StreamRoute; readonly input: unknown; readonly lossless?: boolean }
   | { readonly kind: "deploy"; readonly upload: Upload }
   | ({ readonly kind: "shell"; readonly task: string } & TerminalSize);
 

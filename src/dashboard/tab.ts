@@ -63,6 +63,7 @@ export class Tab {
     const outbox = new Outbox((items, skipped) => this.#send({ id, kind: "items", items, skipped }));
     const openCall = { outbox, cancel: new AbortController() };
     this.#calls.set(id, openCall);
+    openCall.cancel.signal.addEventListener("abort", () => outbox.stopWaiting());
     try {
       const value = await this.#run(call, openCall).finally(() => outbox.flush());
       this.#send({ id, kind: "done", value });
@@ -89,8 +90,10 @@ export class Tab {
       throw new DavitError("forbidden", `the dashboard does not forward ${call.route}`, {
         hint: "use the command line",
       });
-    for await (const event of client.follow(call.route, call.input as never, openCall.cancel.signal))
+    for await (const event of client.follow(call.route, call.input as never, openCall.cancel.signal)) {
       openCall.outbox.push(event);
+      if (call.lossless === true) await openCall.outbox.waitForRoom();
+    }
     return undefined;
   }
 

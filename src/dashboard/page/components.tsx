@@ -30,7 +30,7 @@ export function Link({ page, name }: { readonly page: string; readonly name: str
 
 /** Returns the name under which a page shows its subject. It differs from the name in the URL for functions. */
 export function titleOf(page: string, name: string): string {
-  const mayBeFunction = (page === "services" || page === "jobs") && name.startsWith(functionStackName(""));
+  const mayBeFunction = ["services", "jobs", "logs"].includes(page) && name.startsWith(functionStackName(""));
   const services = mayBeFunction ? [...(clusterStore.value?.services.values() ?? [])] : [];
   const service = services.find((candidate) => candidate.name === name);
   return service === undefined ? name : displayName(service);
@@ -191,12 +191,18 @@ export function LoadingOrFailure({
   return failure === undefined ? <p class="empty">Loading {description}…</p> : <FailureNotice failure={failure} />;
 }
 
-export function NotFound({ description }: { readonly description: string }): VNode {
+/** `logsOf` names a service that may have been removed. The nodes keep its logs for a while. */
+export function NotFound({ description, logsOf }: { readonly description: string; readonly logsOf?: string }): VNode {
   return (
     <>
       <Heading title="Not found" />
       <p class="empty">
         There is no {description}. <a href="#/">Go to the overview</a>
+        {logsOf !== undefined && (
+          <>
+            , or <a href={href("logs", logsOf)}>read its logs</a> if it was removed.
+          </>
+        )}
       </p>
     </>
   );

@@ -32,7 +32,7 @@ export function Jobs(props: PageProps): VNode {
   const selectedJob = jobs.find((job) => job.name === name);
   if (name !== "")
     return selectedJob === undefined ? (
-      <NotFound description={`job ${name}`} />
+      <NotFound description={`job ${name}`} logsOf={name} />
     ) : (
       <JobPage {...props} job={selectedJob} />
     );
@@ -136,13 +136,7 @@ function JobPage({ cluster, name, tab, job }: PageProps & { readonly job: JobVie
       {run !== undefined && (
         <>
           <h2>Logs of run {run}</h2>
-          <Logs
-            key={job.active.includes(run)}
-            resource="jobs"
-            id={job.id}
-            run={run}
-            hasEnded={!job.active.includes(run)}
-          />
+          <Logs resource="jobs" id={job.id} only={{ run }} hasEnded={!job.active.includes(run)} />
         </>
       )}
     </>

@@ -4,6 +4,7 @@ import type { VNode } from "preact";
 import type { EventView } from "../../contract/system.ts";
 import { sortedByName, type Cluster } from "../model/cluster.ts";
 import { ChangeButton } from "./dialog.tsx";
+import { EventLinks } from "./event-links.tsx";
 import { isAdmin, useQuery, useStream } from "./live.ts";
 import { Notices } from "./notices.tsx";
 import {
@@ -19,7 +20,6 @@ import {
 } from "./components.tsx";
 import { callApi } from "./socket.ts";
 import { Table } from "./table.tsx";
-import { TaskLinks } from "./tasks.tsx";
 
 /** The maximum number of events or audit entries that the API returns in one request. */
 const MAX_ENTRIES = 1_000;
@@ -90,7 +90,7 @@ export function Events({ cluster }: PageProps): VNode {
           Event: ({ type }) => type,
           Subject: ({ subject }) => renderSubject(cluster, subject),
           Message: ({ message }) => message,
-          Actions: ({ subject }) => <TaskLinks task={cluster.tasks.get(subject.id)} />,
+          Actions: (event) => <EventLinks event={event} task={cluster.tasks.get(event.subject.id)} />,
         }}
       />
     </>

@@ -15,7 +15,7 @@ import { Store, useStore } from "./store.ts";
 
 const RECONNECT_DELAY_MS = 2_000;
 /** Pause between batches of log lines or events, so that the page stays responsive during a flood. */
-const BATCH_PAUSE_MS = 100;
+export const BATCH_PAUSE_MS = 100;
 const CONNECTION_CLOSED: Failure = { code: "unavailable", message: "the coordinator closed the connection" };
 const COORDINATOR_TOO_OLD: Failure = {
   code: "not_supported",
@@ -88,7 +88,7 @@ async function watch(): Promise<void> {
   }).result;
 }
 
-function pause(delayMs: number): Promise<void> {
+export function pause(delayMs: number): Promise<void> {
   return new Promise((resolve) => void setTimeout(resolve, delayMs));
 }
 

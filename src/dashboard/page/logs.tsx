@@ -1,65 +1,96 @@
-// Shows the live logs of a service, task or job run, merged by time. ANSI colours become CSS classes; log text is never
-// interpreted as HTML.
+// Shows the logs of a service, task or job run, merged by time: all that the nodes keep, and new lines as they come.
+// ANSI colours become CSS classes; log text is never interpreted as HTML.
 
 import Anser from "anser";
-import type { VNode } from "preact";
+import type { RefObject, VNode } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import type { LogLine, LogNote, TaskView } from "../../contract/tasks.ts";
-import { clusterStore, hasShell, useStream } from "./live.ts";
-import { pluralize, FailureNotice, href, useFilter } from "./components.tsx";
-import type { StreamEvent } from "./socket.ts";
+import type { LogLine, LogNote } from "../../contract/tasks.ts";
+import { sourceOf, toLogQuery } from "../model/log-lines.ts";
+import type { Failure } from "../protocol.ts";
+import { FailureNotice, href, pluralize } from "./components.tsx";
+import { useSubmission } from "./dialog.tsx";
+import { clusterStore, connectionErrorStore, hasShell, nowMs } from "./live.ts";
+import { DownloadButton } from "./log-download.tsx";
+import { useLogFilter } from "./log-filter.tsx";
+import { type LogRequest, type LogState, PAGE_LINES, readEarlier, useLogs } from "./log-stream.ts";
 
-const TAIL_LINES = 200;
-const MAX_LINES = 2_000;
+/** Beyond this number, loading earlier lines removes the newest ones from the page. */
+const MAX_PAUSED_LINES = 5_000;
 const MAX_LINE_CHARS = 4_000;
 /** The log stops auto-scrolling when the user scrolls more than this many pixels up from the end. */
 const FOLLOW_THRESHOLD_PIXELS = 40;
 const TIME_FORMAT = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" });
+const DAY_FORMAT = new Intl.DateTimeFormat(undefined, { month: "short", day: "numeric" });
 
-/** `view` is created once per line, so that Preact skips lines that it has already rendered. */
-type Line = { readonly atMs: number; readonly text: string; readonly view: VNode };
 type LogsProps = {
-  readonly resource: "services" | "tasks" | "jobs";
+  readonly resource: LogRequest["resource"];
   readonly id: string;
-  readonly run?: number;
+  /** Selects one run of a job, or one container of a service. */
+  readonly only?: { readonly run: number } | { readonly task: string; readonly attempt: number };
   readonly hasEnded?: boolean;
 };
 
-let lastKey = 0;
+export function Logs({ resource, id, only, hasEnded = false }: LogsProps): VNode {
+  const [filterFields, filter] = useLogFilter();
+  const request = { resource, query: { ref: id, ...only, ...toLogQuery(filter) } };
+  const isLive = !hasEnded && filter.until === undefined;
+  return (
+    <>
+      <div class="row tools">{filterFields}</div>
+      <LogView key={JSON.stringify(request)} request={request} isLive={isLive} />
+    </>
+  );
+}
 
-export function Logs({ resource: of, id, run, hasEnded = false }: LogsProps): VNode {
-  const input = { ref: id, follow: true, tail: TAIL_LINES, ...(run === undefined ? {} : { run }) };
-  const { items, failure } = useStream(`GET /v1/${of}/{ref}/logs`, input, appendLines);
-  const [filterInput, matchesFilter] = useFilter("Filter lines");
-  const [frozenLines, setFrozenLines] = useState<readonly Line[]>();
-  const container = useRef<HTMLDivElement>(null);
-  const lastScrollTop = useRef(0);
-  const visibleLines = (frozenLines ?? items).filter(({ text }) => matchesFilter(text));
-  useLayoutEffect(() => {
-    if (frozenLines !== undefined || container.current === null) return;
-    container.current.scrollTop = container.current.scrollHeight;
-    lastScrollTop.current = container.current.scrollTop;
-  }, [items, frozenLines, visibleLines.length]);
-  const handleScroll = ({ scrollTop, scrollHeight, clientHeight }: HTMLElement): void => {
-    if (scrollTop < lastScrollTop.current && scrollHeight - scrollTop - clientHeight > FOLLOW_THRESHOLD_PIXELS)
-      setFrozenLines(frozenLines ?? items);
+/** The lines that stay on the page while the user reads, or loads earlier ones. */
+type PausedView = {
+  readonly lines: readonly LogLine[];
+  readonly notes?: readonly LogNote[];
+  readonly isAtStart?: boolean;
+};
+
+function LogView({ request, isLive }: { readonly request: LogRequest; readonly isLive: boolean }): VNode {
+  const state = useLogs(request, isLive);
+  const [paused, setPaused] = useState<PausedView>();
+  const [downloadFailure, setDownloadFailure] = useState<Failure>();
+  const earlier = useSubmission();
+  const { lines } = paused ?? state;
+  const pauseView = (): void => setPaused((previous) => previous ?? { lines });
+  const { container, handleScroll, keepInPlace } = useLogScroll(
+    lines,
+    paused !== undefined,
+    () => isLive && pauseView(),
+  );
+  const loadEarlier = async (): Promise<void> => {
+    pauseView();
+    const page = await readEarlier(request, lines[0]?.at ?? "");
+    keepInPlace();
+    const allLines = [...page.lines, ...lines].slice(0, MAX_PAUSED_LINES);
+    setPaused({ lines: allLines, notes: page.notes, isAtStart: page.lines.length < PAGE_LINES });
   };
+  const hasEarlier = lines.length >= PAGE_LINES && paused?.isAtStart !== true;
   return (
     <>
       <div class="row tools">
-        {filterInput}
-        <button
-          class={frozenLines === undefined ? "" : "main"}
-          onClick={() => setFrozenLines(frozenLines === undefined ? items : undefined)}
-        >
-          {frozenLines === undefined ? "Stop following" : "Follow"}
+        <button disabled={!hasEarlier} onClick={() => earlier.submit(loadEarlier)}>
+          {earlier.isBusy ? "Loading…" : "Earlier lines"}
         </button>
+        {paused === undefined && isLive && <button onClick={pauseView}>Stop following</button>}
+        {paused !== undefined && (
+          <button class="main" onClick={() => setPaused(undefined)}>
+            {isLive ? "Follow" : "Last lines"}
+          </button>
+        )}
+        <DownloadButton request={request} onFailure={setDownloadFailure} />
         <span class="dim">
-          {pluralize(visibleLines.length, "line")},{" "}
-          {hasEnded ? "ended" : frozenLines === undefined && failure === undefined ? "live" : "stopped"}
+          {describeState({ ...state, lines }, hasEarlier, isLive && paused === undefined, isLive)}
         </span>
       </div>
-      <FailureNotice failure={failure} />
+      {/* The page's own notice already explains a lost connection. */}
+      <FailureNotice
+        failure={downloadFailure ?? earlier.failure ?? (connectionErrorStore.value ? undefined : state.failure)}
+      />
+      <Notes notes={[...state.notes, ...(paused?.notes ?? [])]} />
       <div
         ref={container}
         class="screen logs"
@@ -69,72 +100,107 @@ export function Logs({ resource: of, id, run, hasEnded = false }: LogsProps): VN
         tabIndex={0}
         onScroll={(event) => handleScroll(event.currentTarget)}
       >
-        {items.length === 0 && (hasEnded ? "No output." : "No output yet. New lines appear here.")}
-        {visibleLines.map(({ view }) => view)}
+        {state.isLoaded && lines.length === 0 && describeEmptyLog(request, isLive)}
+        {lines.map(viewOf)}
       </div>
     </>
   );
 }
 
-function appendLines(
-  previousLines: readonly Line[],
-  events: readonly StreamEvent[],
-  skippedCount: number,
-): readonly Line[] {
-  const tasks = new Map(
-    [...(clusterStore.value?.tasks.values() ?? [])].map((task) => [`${task.name} ${task.node}`, task]),
+function describeState(state: LogState, hasEarlier: boolean, isFollowing: boolean, isLive: boolean): string {
+  if (!state.isLoaded) return state.failure === undefined ? "Reading the logs on the nodes…" : "";
+  const count = `${pluralize(state.lines.length, "line")}${hasEarlier ? " shown" : ""}`;
+  if (!isLive) return count;
+  return `${count}, ${isFollowing && state.failure === undefined ? "live" : "stopped"}`;
+}
+
+function describeEmptyLog({ query: { grep, since, until } }: LogRequest, isLive: boolean): string {
+  const isFiltered = (grep ?? since ?? until) !== undefined;
+  return `${isFiltered ? "No line matches." : "No output is kept."}${isLive ? " New lines appear here." : ""}`;
+}
+
+function Notes({ notes }: { readonly notes: readonly LogNote[] }): VNode | null {
+  if (notes.length === 0) return null;
+  return (
+    <div class="notice warn">
+      {[...new Set(notes.map(({ message }) => message))].map((message) => (
+        <p>{message}</p>
+      ))}
+    </div>
   );
-  const dataOf = (kind: string): readonly unknown[] =>
-    events.filter(({ event }) => event === kind).map(({ data }) => data);
-  const newLines = (dataOf("log") as readonly LogLine[]).map((line) => ({ line, atMs: Date.parse(line.at) || 0 }));
-  const lines = newestLines([
-    ...previousLines,
-    ...newestLines(newLines).map(({ line, atMs }) => renderLine(line, atMs, tasks)),
-  ]);
-  const notes = (dataOf("note") as readonly LogNote[]).map(({ message }) => message);
-  if (skippedCount > 0) notes.push(`${skippedCount} lines came too fast and are left out`);
-  const atMs = lines.at(-1)?.atMs ?? 0;
-  return [
-    ...lines,
-    ...notes.map((text) => ({
-      atMs,
-      text,
-      view: (
-        <div key={++lastKey} class="yellow">
-          davit: {text}
-        </div>
-      ),
-    })),
-  ];
 }
 
-function newestLines<Timed extends { readonly atMs: number }>(lines: readonly Timed[]): readonly Timed[] {
-  return lines.toSorted((a, b) => a.atMs - b.atMs).slice(-MAX_LINES);
+type LogScroll = {
+  readonly container: RefObject<HTMLDivElement | null>;
+  readonly handleScroll: (element: HTMLElement) => void;
+  /** Call it before adding earlier lines. The log then shows the line that was first, with the new ones above it. */
+  readonly keepInPlace: () => void;
+};
+
+/** Keeps the end of the log in view unless it is paused. Calls `onScrollUp` when the user leaves the end. */
+function useLogScroll(lines: readonly LogLine[], isPaused: boolean, onScrollUp: () => unknown): LogScroll {
+  const container = useRef<HTMLDivElement>(null);
+  const lastScrollTop = useRef(0);
+  const anchor = useRef<Element | null | undefined>(undefined);
+  useLayoutEffect(() => {
+    const element = container.current;
+    if (element === null) return;
+    if (!isPaused) element.scrollTop = element.scrollHeight;
+    else if (anchor.current) {
+      const offset = anchor.current.getBoundingClientRect().top - element.getBoundingClientRect().top;
+      element.scrollTop += offset - element.clientHeight / 2;
+    }
+    anchor.current = undefined;
+    lastScrollTop.current = element.scrollTop;
+  }, [lines, isPaused]);
+  return {
+    container,
+    handleScroll: ({ scrollTop, scrollHeight, clientHeight }) => {
+      if (scrollTop < lastScrollTop.current && scrollHeight - scrollTop - clientHeight > FOLLOW_THRESHOLD_PIXELS)
+        onScrollUp();
+    },
+    keepInPlace: () => void (anchor.current = container.current?.firstElementChild),
+  };
 }
 
-function renderLine({ task, node, at, text }: LogLine, atMs: number, tasks: ReadonlyMap<string, TaskView>): Line {
+/** Each line is rendered once, so that Preact skips the lines that it has already seen. */
+const views = new WeakMap<LogLine, VNode>();
+let lastKey = 0;
+
+function viewOf(line: LogLine): VNode {
+  const view = views.get(line) ?? renderLine(line);
+  views.set(line, view);
+  return view;
+}
+
+function renderLine(line: LogLine): VNode {
+  const { task, taskId = "", at, text } = line;
   const truncated =
     text.length > MAX_LINE_CHARS ? `${text.slice(0, MAX_LINE_CHARS)}… (${text.length} characters)` : text;
   const parts = Anser.ansiToJson(truncated, { use_classes: true, remove_empty: true });
-  const source = `${task} ${node}`;
-  const sourceTask = tasks.get(source);
-  const view = (
+  const sourceTask = clusterStore.value?.tasks.get(taskId);
+  return (
     <div key={++lastKey}>
-      <time title={at}>{TIME_FORMAT.format(atMs)}</time>{" "}
+      <time title={at}>{formatTime(Date.parse(at) || 0)}</time>{" "}
       {sourceTask === undefined ? (
-        <span class="blue">{source}</span>
+        <span class="blue">{sourceOf(line)}</span>
       ) : (
-        <a href={href("tasks", sourceTask.id, "logs")} tabIndex={-1}>
-          {source}
+        <a href={href("tasks", taskId, "logs")} tabIndex={-1}>
+          {sourceOf(line)}
         </a>
       )}{" "}
       {sourceTask && hasShell(sourceTask) && (
-        <a class="prompt" href={href("tasks", sourceTask.id, "shell")} title={`Shell in ${task}`} tabIndex={-1} />
+        <a class="prompt" href={href("tasks", taskId, "shell")} title={`Shell in ${task}`} tabIndex={-1} />
       )}
       {parts.map(({ content, fg }) =>
         fg ? <span class={fg.replace(/^ansi-(bright-)?/, "")}>{content}</span> : content,
       )}
     </div>
   );
-  return { atMs, text: `${source} ${parts.map(({ content }) => content).join("")}`, view };
+}
+
+/** Adds the day unless it is today. */
+function formatTime(atMs: number): string {
+  const isToday = new Date(atMs).toDateString() === new Date(nowMs()).toDateString();
+  return `${isToday ? "" : `${DAY_FORMAT.format(atMs)} `}${TIME_FORMAT.format(atMs)}`;
 }

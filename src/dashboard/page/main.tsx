@@ -51,6 +51,7 @@ const PAGES: readonly Page[] = [
     title: "Notifications",
     View: lazyPage(async () => (await import("./notifications.tsx")).Notifications),
   },
+  { path: "logs", title: "Logs", View: lazyPage(async () => (await import("./logs-page.tsx")).LogsPage) },
   { path: "events", title: "Events", View: lazyPage(async () => (await import("./lists.tsx")).Events) },
   {
     path: "audit",

@@ -69,7 +69,7 @@ export function Service({ cluster, name, tab }: PageProps): VNode {
       </ServiceCards>
     );
   const service = [...cluster.services.values()].find((candidate) => candidate.name === name);
-  if (service === undefined) return <NotFound description={`service ${name}`} />;
+  if (service === undefined) return <NotFound description={`service ${name}`} logsOf={name} />;
   const [title, Tab] = Object.entries(TABS).find(([candidate]) => candidate.toLowerCase() === tab) ?? [
     "Tasks",
     TasksAndGraphs,

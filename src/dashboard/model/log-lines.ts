@@ -1,0 +1,42 @@
+// Keeps the log lines that the page shows sorted and free of duplicates, and turns the user's filter into a query. Pure.
+
+import type { LogLine, LogQuery } from "../../contract/tasks.ts";
+
+/** `since` and `until` are ISO 8601 times. */
+export type LogFilter = {
+  readonly text: string;
+  readonly isRegex: boolean;
+  readonly since?: string | undefined;
+  readonly until?: string | undefined;
+};
+
+/** Returns the query for all kept lines that pass the filter. A search ignores case. */
+export function toLogQuery({ text, isRegex, since, until }: LogFilter): LogQuery {
+  const grep = isRegex ? text : text.replaceAll(/[.*+?^${}()|[\]\\]/g, "\\$&");
+  return {
+    all: true,
+    ...(grep === "" ? {} : { grep, ignoreCase: true }),
+    ...(since === undefined ? {} : { since }),
+    ...(until === undefined ? {} : { until }),
+  };
+}
+
+/** Identifies a line. Its time has nanoseconds, so a repeated text is still a different line. */
+export function lineKey({ taskId, task, attempt, stream, at, text }: LogLine): string {
+  return `${at} ${taskId ?? task} ${attempt ?? ""} ${stream} ${text}`;
+}
+
+/** Adds the lines that are not in the list yet, and sorts all by time. A reopened stream repeats known lines. */
+export function mergeLines(known: readonly LogLine[], received: readonly LogLine[]): readonly LogLine[] {
+  const knownTimes = new Set(known.map(({ at }) => at));
+  const repeatedTimes = new Set(received.map(({ at }) => at).filter((at) => knownTimes.has(at)));
+  const knownKeys = new Set(known.filter(({ at }) => repeatedTimes.has(at)).map(lineKey));
+  const newLines = received.filter((line) => !repeatedTimes.has(line.at) || !knownKeys.has(lineKey(line)));
+  if (newLines.length === 0) return known;
+  return [...known, ...newLines].sort((a, b) => (a.at < b.at ? -1 : Number(a.at > b.at)));
+}
+
+/** Names the container that wrote a line. */
+export function sourceOf({ task, node, attempt = 1 }: LogLine): string {
+  return `${task} ${node}${attempt > 1 ? ` (attempt ${attempt})` : ""}`;
+}

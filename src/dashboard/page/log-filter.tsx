@@ -1,0 +1,75 @@
+// Shows the search field and the time range of a log.
+
+import type { VNode } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import type { LogFilter } from "../model/log-lines.ts";
+import { nowMs } from "./live.ts";
+
+/** Each search makes the nodes read their logs, so it starts only when the user pauses. */
+const TYPING_PAUSE_MS = 400;
+const HOUR_MS = 3_600_000;
+const ALL_TIME = "All that is kept";
+const CUSTOM_RANGE = "From … to …";
+const RANGES_MS: Readonly<Record<string, number>> = {
+  "Last 15 minutes": HOUR_MS / 4,
+  "Last hour": HOUR_MS,
+  "Last 12 hours": 12 * HOUR_MS,
+  "Last 24 hours": 24 * HOUR_MS,
+  "Last 7 days": 7 * 24 * HOUR_MS,
+};
+
+/** Returns the form's fields, and the filter that they describe. */
+export function useLogFilter(): readonly [fields: VNode, filter: LogFilter] {
+  const [draft, setDraft] = useState<LogFilter>({ text: "", isRegex: false });
+  const [filter, setFilter] = useState(draft);
+  const [range, setRange] = useState(ALL_TIME);
+  useEffect(() => {
+    const timer = setTimeout(() => setFilter(draft), TYPING_PAUSE_MS);
+    return () => clearTimeout(timer);
+  }, [draft]);
+  const change = (fields: Partial<LogFilter>): void => setDraft((previous) => ({ ...previous, ...fields }));
+  const chooseRange = (name: string): void => {
+    const rangeMs = RANGES_MS[name];
+    setRange(name);
+    change({ since: rangeMs === undefined ? undefined : new Date(nowMs() - rangeMs).toISOString(), until: undefined });
+  };
+  const fields = (
+    <>
+      <input
+        type="search"
+        aria-label="Search the logs"
+        placeholder="Search the logs"
+        maxLength={500}
+        onInput={(event) => change({ text: event.currentTarget.value })}
+      />
+      <label class="inline">
+        <input type="checkbox" onChange={(event) => change({ isRegex: event.currentTarget.checked })} />
+        Regular expression
+      </label>
+      <select aria-label="Time range" onChange={(event) => chooseRange(event.currentTarget.value)}>
+        {[ALL_TIME, ...Object.keys(RANGES_MS), CUSTOM_RANGE].map((name) => (
+          <option>{name}</option>
+        ))}
+      </select>
+      {range === CUSTOM_RANGE && <TimeField label="From" onChange={(since) => change({ since })} />}
+      {range === CUSTOM_RANGE && <TimeField label="To" onChange={(until) => change({ until })} />}
+    </>
+  );
+  return [fields, filter];
+}
+
+type TimeFieldProps = { readonly label: string; readonly onChange: (time: string | undefined) => void };
+
+/** Takes a time in the browser's time zone, in which the lines are shown too. */
+function TimeField({ label, onChange }: TimeFieldProps): VNode {
+  return (
+    <label class="inline">
+      {label}
+      <input
+        type="datetime-local"
+        max="9999-12-31T23:59"
+        onInput={({ currentTarget: { value } }) => onChange(value === "" ? undefined : new Date(value).toISOString())}
+      />
+    </label>
+  );
+}
