@@ -80,10 +80,14 @@ export class FakeProxy implements ProxySocket {
     }
     if (verb === "enable" && this.startFails !== undefined) return { exitCode: 1, stdout: "", stderr: this.startFails };
     if (verb === "enable" && this.workers.size === 0) this.#load();
+    if (verb === "is-active") return { exitCode: this.workers.size > 0 || this.isHung ? 0 : 3, stdout: "", stderr: "" };
     if (verb === "reload") this.reload();
     if (verb === "disable") this.workers.clear();
     return { exitCode: 0, stdout: "", stderr: "" };
   };
+
+  /** True if the unit is active, although no worker answers. */
+  isHung = false;
 
   /** Simulates a crash followed by a restart by systemd. */
   restart(): void {

@@ -243,6 +243,15 @@ describe("ingress failures", () => {
     expect([proxy.workers.size, part.error]).toEqual([1, undefined]);
   });
 
+  test("when davit's own proxy runs but does not answer, the agent says so instead of reporting a port conflict", async () => {
+    machine.owners["80/tcp"] = "haproxy (pid 7)";
+    proxy.isHung = true;
+    const part = newController();
+    await part.apply(view({ web: { routes: [route("a.test")] } }));
+    expect(part.error).toContain("does not answer on its control socket");
+    expect(part.error).not.toContain("taken");
+  });
+
   test("when the proxy rejects a route, the agent reports and skips it, keeps the other routes working, and retries it after it changes", async () => {
     proxy.refuses = (config) => {
       const at = config.split("\n").findIndex((line) => line.includes("bad-header"));

@@ -384,6 +384,11 @@ export class IngressController implements NetworkController {
       const processName = ownerOf(port);
       return processName === undefined ? [] : [`port ${port.replace("/tcp", "")} is taken by ${processName}`];
     });
+    // If davit's own proxy is running, it is the program that has the ports.
+    if (conflicts.length > 0 && (await this.#context.unit.isActive())) {
+      this.#startError = "the ingress proxy does not answer on its control socket (systemctl restart davit-ingress)";
+      return this.#addProblem(`HTTP routes are not updated on this node: ${this.#startError}`);
+    }
     if (conflicts.length > 0) {
       this.#startError = conflicts.join(", ");
       return this.#addProblem(

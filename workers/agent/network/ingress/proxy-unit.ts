@@ -85,6 +85,10 @@ export class ProxyUnit {
     );
   }
 
+  async isActive(): Promise<boolean> {
+    return (await this.#run(["systemctl", "is-active", "--quiet", INGRESS_UNIT])).exitCode === 0;
+  }
+
   /** Reloads the configuration. The old worker keeps serving its open connections. */
   async reload(): Promise<void> {
     await this.#writeUnitFile();
