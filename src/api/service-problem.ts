@@ -30,6 +30,7 @@ import type { ClusterUsage } from "../core/place/cluster-usage.ts";
 import { meetsConstraint, type NodeLabel, requiredLabel } from "../core/place/constraint.ts";
 import { volumeNames } from "../core/place/placement-request.ts";
 import { firstTaskObstacle } from "../core/place/probe.ts";
+import { downNodeOf } from "../core/problems/causing-node.ts";
 import { dataHint, taskDataHint } from "./data-hint.ts";
 import type { ServiceSummary } from "./services.ts";
 import { taskView } from "./tasks.ts";
@@ -141,7 +142,9 @@ function liveTaskProblem(
     const reason = `${view.name}: ${isRetry ? `it ended, and is starting again (attempt ${view.attempt})` : view.reason}`;
     const template = templateOf(state, task);
     const mayNeedData = cause === "placement" || cause === "node_lost" || view.failureCause === "volume";
-    const hint = (mayNeedData ? taskDataHint(world, nowMs, task) : undefined) ?? generalHint;
+    const hint =
+      (mayNeedData ? taskDataHint(world, nowMs, task) : undefined) ??
+      (cause === "placement" ? placementHint(world, service, task) : generalHint);
     return {
       cause,
       reason,
@@ -252,9 +255,15 @@ function firstTaskProblem(
   return {
     cause: "placement",
     reason,
-    hint: dataHint(world, nowMs, service, volumeNames(template, 1)) ?? PLACEMENT_HINT,
+    hint: dataHint(world, nowMs, service, volumeNames(template, 1)) ?? placementHint(world, service),
     ...optionalField("missingLabel", missingLabel(world, template)),
   };
+}
+
+function placementHint(world: World, service: Service, task?: Task): string {
+  const downNode = world.state.node.get(downNodeOf(world, service, "placement", task) ?? "");
+  if (downNode === undefined) return PLACEMENT_HINT;
+  return `repair the node ${downNode.name}. To do without it, change what the service asks for (replicas, constraints, resources, ports), or provide another node that meets these requirements`;
 }
 
 /** Returns the first label that the template's constraints require and that no node has. */

@@ -4,7 +4,9 @@
 import packageJson from "../../package.json" with { type: "json" };
 import type * as contract from "../contract/status.ts";
 import { currentVersion } from "../core/commands/versions.ts";
-import { isPresent } from "../core/facts/tasks.ts";
+import { hasFailed, isPresent } from "../core/facts/tasks.ts";
+import type { Service, Task } from "../core/model/records.ts";
+import type { State } from "../core/model/world.ts";
 import { causingNodeOf } from "../core/problems/causing-node.ts";
 import { type ClusterViews, findProblems } from "../core/problems/find-problems.ts";
 import type { Handlers } from "./bind.ts";
@@ -63,11 +65,22 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
     serviceRecords: [...world.state.service.values()].map((service) => ({
       service,
       version: currentVersion(world.state, service),
+      failedTaskId: failedTaskOfRollback(world.state, service)?.id,
     })),
     runs: [...world.state.run.values()],
     ageMsOf: (time) => deps.backend.nowMs() - Date.parse(time),
     dataHintOf: (taskId) => taskDataHint(world, deps.backend.nowMs(), world.state.task.get(taskId)),
   };
+}
+
+function failedTaskOfRollback(state: State, { id, isAutoRollback, previousVersion }: Service): Task | undefined {
+  if (isAutoRollback !== true) return undefined;
+  return [...state.task.values()].findLast((task) => {
+    if (task.serviceId !== id || task.specVersion !== previousVersion) return false;
+    const status = state.taskStatus.get(task.id);
+    // A rejected attempt had no container, and so has no logs.
+    return hasFailed(status) && status?.state !== "rejected";
+  });
 }
 
 /** The stack that the caller's token is limited to, if any. */

@@ -56,7 +56,10 @@ const clusterProblemSchema = z
       /** Set while an update is paused because it has failed. */
       hasFailedUpdate: optional(z.literal(true)),
     }),
-    problemVariant("service_rolled_back", {}),
+    problemVariant("service_rolled_back", {
+      /** A task of the failed version that has logs. */
+      taskId: optional(text),
+    }),
     problemVariant("service_adopted", {}),
     problemVariant("service_in_maintenance", {}),
     problemVariant("job_runs_skipped", { run: integer }),

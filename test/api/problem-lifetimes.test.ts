@@ -150,6 +150,7 @@ test("the problem of a service that waits for a lost node names that node as its
     ["shop_pinned", cause],
     ["shop_web", undefined],
   ]);
+  expect((await problemsOf(serving))[2]?.remedy).toContain("Repair the node n1");
 });
 
 test("a token is reported as a problem from two weeks before its expiry until it is revoked, unless it was created with a short lifetime", async () => {

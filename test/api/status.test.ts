@@ -125,8 +125,14 @@ test("the cluster status shows a warning for a day after an automatic rollback, 
   backend.run(20_000);
   await client("POST /v1/services/{ref}/update", { ref: "shop_web", body: { image: "web:bad" } });
   backend.run(30_000);
+  const taskId = [...backend.model.state.task.values()].find(({ specVersion }) => specVersion === 2)?.id;
   expect((await client("GET /v1/status")).problems).toMatchObject([
-    { kind: "service_rolled_back", severity: "warning" },
+    {
+      kind: "service_rolled_back",
+      severity: "warning",
+      taskId,
+      remedy: expect.stringContaining(`logs ${taskId}`) as unknown,
+    },
   ]);
   backend.model.nowMs += 86_400_000;
   const { service } = backend.model.state;

@@ -28,7 +28,12 @@ function causeOfService(world: World, problem: ClusterProblem): NodeId | undefin
   const task = world.state.task.get(problem.taskId ?? "");
   if (problem.cause === "image" || problem.cause === "container_start")
     return hasDiskCondition(world, task?.nodeId) ? task?.nodeId : undefined;
-  return candidatesOf(world, service, problem.cause, task).find((nodeId) => isDown(world, nodeId));
+  return downNodeOf(world, service, problem.cause, task);
+}
+
+/** Returns the node whose outage explains the service's failure, if there is one. */
+export function downNodeOf(world: World, service: Service, cause: FailureCause, task?: Task): NodeId | undefined {
+  return candidatesOf(world, service, cause, task).find((nodeId) => isDown(world, nodeId));
 }
 
 /** Returns the nodes whose outage would explain a failure with this cause, the most likely first. */

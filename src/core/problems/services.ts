@@ -26,13 +26,21 @@ const MIN_SKIPPED_RUNS = 3;
  */
 const LONG_RUN_MS = 3_600_000;
 
-export type ServiceRecords = { readonly service: Service; readonly version: ServiceVersion };
+export type ServiceRecords = {
+  readonly service: Service;
+  readonly version: ServiceVersion;
+  /** After an automatic rollback: a task of the failed version whose container has run. */
+  readonly failedTaskId: string | undefined;
+};
 
 /**
  * Returns warnings for a service that was rolled back automatically, was reconstructed from the nodes after a restore,
  * or is in maintenance mode.
  */
-export function serviceWarnings({ service, version }: ServiceRecords, nowMs: number): readonly ClusterProblem[] {
+export function serviceWarnings(
+  { service, version, failedTaskId }: ServiceRecords,
+  nowMs: number,
+): readonly ClusterProblem[] {
   const { name, isAutoRollback, updatedAtMs, changeReason, maintenance } = service;
   const warnings: ProblemDetails[] = [];
   if (isAutoRollback === true && nowMs - updatedAtMs < ROLLBACK_WARNING_MS)
@@ -41,7 +49,8 @@ export function serviceWarnings({ service, version }: ServiceRecords, nowMs: num
       severity: "warning",
       summary: "was rolled back after a failed update",
       reason: changeReason,
-      remedy: `Find the cause with davit service ps --all ${name}, then deploy a corrected version.`,
+      remedy: `Find the cause with davit service ${failedTaskId === undefined ? `ps --all ${name}` : `logs ${failedTaskId}`}, then deploy a corrected version.`,
+      ...(failedTaskId === undefined ? {} : { taskId: failedTaskId }),
     });
   if (version.isAdopted === true || isLegacyAdoption(version))
     warnings.push({

@@ -77,6 +77,7 @@ function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readon
   const isCrashLoop = kind === "service_degraded" && problem.isCrashLoop === true;
   const reason = (!isCrashLoop && task?.reason) || problem.reason;
   const output = task?.lastOutput ?? (isCrashLoop ? task?.lastFailure?.lastOutput : undefined);
+  const logsHref = endedLogsHref(problem);
   const service = task && cluster.services.get(task.serviceId);
   return (
     <article class={`notice ${problemTone(problem)}`} aria-label={`Problem of ${name}`}>
@@ -97,9 +98,9 @@ function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readon
       <p>
         <b>What to do:</b> {problem.remedy}
       </p>
-      {kind === "job_failed" && (
+      {logsHref && (
         <div class="row">
-          <a class="button" href={href("jobs", name)}>
+          <a class="button" href={logsHref}>
             Logs
           </a>
         </div>
@@ -114,6 +115,12 @@ function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readon
       )}
     </article>
   );
+}
+
+/** Returns the address of the logs for a problem whose task has ended. */
+function endedLogsHref(problem: ClusterProblem): string | undefined {
+  if (problem.kind === "job_failed") return href("jobs", problem.subject.name);
+  return problem.kind === "service_rolled_back" && problem.taskId ? href("tasks", problem.taskId, "logs") : undefined;
 }
 
 function SubjectName({ subject: { kind, name } }: Pick<ClusterProblem, "subject">): VNode {

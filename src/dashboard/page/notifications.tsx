@@ -125,7 +125,7 @@ function Message({ message }: { readonly message: NotificationView }): VNode {
   const tone: Tone = kind === "resolved" ? "good" : MESSAGE_TONES[severity];
   return (
     <article class={`notice ${tone}`} aria-label={title}>
-      <p class="row apart">
+      <p class="row">
         <b>{title}</b>
         <span class="dim">
           <DateTime at={createdAt} />
