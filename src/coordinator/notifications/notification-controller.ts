@@ -7,6 +7,7 @@ import type { ControllerStatus } from "../../contract/controllers.ts";
 import type { NotificationChannelView, NotificationView } from "../../contract/notifications.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import { notificationChannels } from "../../core/commands/notification-channels.ts";
+import { reasonOf } from "../../core/model/errors.ts";
 import { ID_BYTES, idFromBytes } from "../../core/model/ids.ts";
 import type { NotificationChannel } from "../../core/model/notification-channel.ts";
 import { type Envelope, type Message, testMessage } from "../../core/notifications/message.ts";
@@ -27,6 +28,7 @@ import {
 import type { Random } from "../../ports/random.ts";
 import type { LoadedState, Store } from "../../ports/store.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+import type { Retry } from "../controllers/work-queue.ts";
 
 const SETTING_NAME = "notifications";
 const CHECK_INTERVAL_MS = 5_000;
@@ -57,6 +59,7 @@ export class NotificationController extends Controller implements NotificationBa
   readonly #input: NotificationControllerInput;
   #state: NotificationState;
   #saved: { readonly outboxJson: string; readonly atMs: number };
+  #saveError: string | undefined;
   #lastCheckBootMs: number | undefined;
   #lastSchedulerStatus: ControllerStatus | undefined;
 
@@ -81,11 +84,15 @@ export class NotificationController extends Controller implements NotificationBa
       if (message !== undefined) this.jobs.run(channel.id, () => this.#deliver(channel, message));
       else if (channel.kind === "ping" && mayPing) this.jobs.run(channel.id, () => this.#ping(channel));
     }
+    // While commits fail, too, the full disk is a problem of its own.
+    if (this.#saveError !== undefined && this.#input.canCommit()) throw new Error(this.#saveError);
     return channels.length === 0 ? undefined : CHECK_INTERVAL_MS;
   }
 
   override async flush(): Promise<void> {
-    if (this.#state.tracked.length > 0 || this.#hasUnsavedChanges()) await this.#save();
+    if (this.#state.tracked.length === 0 && !this.#hasUnsavedChanges()) return;
+    const failure = await this.#save();
+    if (failure !== undefined) throw new Error(failure.reason);
   }
 
   channels(): readonly NotificationChannelView[] {
@@ -135,28 +142,37 @@ export class NotificationController extends Controller implements NotificationBa
 
   #hasUnsavedChanges(): boolean {
     const { outbox, tracked, nowMs } = this.#state;
+    if (this.#saveError !== undefined) return true;
     if (tracked.length > 0 && nowMs - this.#saved.atMs >= SAVE_INTERVAL_MS) return true;
     return JSON.stringify(outbox) !== this.#saved.outboxJson;
   }
 
-  async #save(): Promise<undefined> {
+  async #save(): Promise<Retry | undefined> {
     const { store, epoch } = this.#input;
     const state = this.#state;
-    await store.putSetting(epoch, SETTING_NAME, JSON.stringify(state));
+    try {
+      await store.putSetting(epoch, SETTING_NAME, JSON.stringify(state));
+    } catch (error) {
+      this.#saveError = reasonOf(error);
+      return { reason: this.#saveError };
+    }
+    this.#saveError = undefined;
     this.#saved = { outboxJson: JSON.stringify(state.outbox), atMs: state.nowMs };
+    return undefined;
   }
 
-  /** Saves the message first, so that a crash repeats it with the same ID. The job "save" reports a failure of that. */
+  /** Saves the message first, so that a crash repeats it with the same ID. */
   async #deliver(channel: NotificationChannel, message: Message): Promise<undefined> {
-    await Promise.race([this.#save().catch(() => undefined), this.context.clock.sleep(SAVE_TIMEOUT_MS)]);
+    await Promise.race([this.#save(), this.context.clock.sleep(SAVE_TIMEOUT_MS)]);
     this.#record(channel, message, await this.#input.send(channel, message));
   }
 
   /** Pings only after the commit queue has answered and the store has written to the disk. */
-  async #ping(channel: NotificationChannel): Promise<undefined> {
+  async #ping(channel: NotificationChannel): Promise<Retry | undefined> {
     await this.context.queue.commit(() => ({ changes: [], result: undefined }));
-    await this.#save();
-    this.#record(channel, undefined, await this.#input.send(channel, undefined));
+    const failure = await this.#save();
+    if (failure === undefined) this.#record(channel, undefined, await this.#input.send(channel, undefined));
+    return failure;
   }
 
   #record(

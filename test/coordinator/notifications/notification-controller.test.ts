@@ -11,6 +11,7 @@ import { clusterOf } from "../../../src/core/facts/nodes.ts";
 import type { Message } from "../../../src/core/notifications/message.ts";
 import type { SendFailure } from "../../../src/core/notifications/outbox.ts";
 import { channelProblems } from "../../../src/core/problems/channels.ts";
+import { controllerProblems } from "../../../src/core/problems/controllers.ts";
 import { createSystemRandom } from "../../../src/system/random.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
@@ -66,7 +67,11 @@ class Notifier {
       settings: this.#settings,
       epoch: 1,
       random: createSystemRandom(),
-      problems: () => [...this.#problems, ...this.controller.channels().flatMap(channelProblems)],
+      problems: () => [
+        ...this.#problems,
+        ...this.controller.channels().flatMap(channelProblems),
+        ...controllerProblems(this.controller.status()),
+      ],
       controllers: () => [this.scheduler],
       hostName: "manager",
       canCommit: () => this.canCommit,
@@ -335,11 +340,23 @@ describe("failures of the coordinator", () => {
     "while the store is %s, messages are sent once and pings are not",
     async (store) => {
       const notifier = new Notifier("ntfy", "ping");
-      notifier.store = store;
+      Object.assign(notifier, { store, canCommit: store === "hanging" });
       await notifier.run(10 * MINUTE, serviceDown("web"));
       expect(notifier.delivered.map(({ channel }) => channel)).toEqual(["ntfy"]);
     },
   );
+
+  test("if only the notifications cannot be saved, that is reported once and stops the pings, until a save succeeds", async () => {
+    const notifier = new Notifier("ntfy", "ping");
+    notifier.store = "full";
+    await notifier.run(10 * MINUTE);
+    expect(notifier.titles()).toEqual([expect.stringMatching(/^controller notifications has failed/)]);
+    expect(notifier.titles("ping")).toEqual([]);
+    notifier.store = "working";
+    await notifier.run(3 * MINUTE);
+    expect(notifier.titles()[1]).toMatch(/^Resolved: controller notifications/);
+    expect(notifier.titles("ping")).not.toEqual([]);
+  });
 
   test("a ping channel gets a ping each minute and no messages, whatever problems the cluster has", async () => {
     const notifier = new Notifier("ping");
