@@ -9,10 +9,11 @@ import { type HostCommand, mustRun } from "../network/run-command.ts";
 const PRIORITY_FILE = "10-davit-priority.conf";
 
 /**
- * The CPU and disk weights for davit's units. For comparison, a container has the weight 100. Volume backups and copies
- * do not get these weights, because they run outside the agent's systemd unit (see volumes/low-priority.ts).
+ * The CPU and disk weights for davit's units. Each container has the weight 100, so the CPU weight must exceed that of
+ * dozens of busy containers together. Backups, copies of volumes and searches in logs do not get these weights, because
+ * they run outside the agent's systemd unit (see low-priority.ts).
  */
-const WEIGHTS = "CPUWeight=500\nIOWeight=500";
+const WEIGHTS = "CPUWeight=10000\nIOWeight=500";
 
 /**
  * Returns the drop-in's settings for each unit. `userId` is the numeric ID of the user `davit`, which the coordinator
