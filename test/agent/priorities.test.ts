@@ -7,7 +7,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { PRIORITY_FILE } from "../../src/ssh/paths.ts";
 import { applyPriorities } from "../../workers/agent/host/priorities.ts";
 import type { HostCommand } from "../../workers/agent/network/run-command.ts";
-import { lowerPriority } from "../../workers/agent/volumes/low-priority.ts";
+import { lowerPriority } from "../../workers/agent/host/low-priority.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { silentLog } from "../fakes/silent-log.ts";
 

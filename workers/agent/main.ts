@@ -24,6 +24,7 @@ import { dial } from "./dial.ts";
 import { DockerEngine } from "./engine/docker-engine.ts";
 import { DockerVolumes } from "./engine/docker-volumes.ts";
 import { FunctionEngine } from "./engine/function-engine.ts";
+import { lowerPriority } from "./host/low-priority.ts";
 import { DashboardTunnel } from "./http/dashboard-tunnel.ts";
 import { resolveImage } from "./http/images.ts";
 import { createImages } from "./images/create-images.ts";
@@ -66,7 +67,6 @@ import { createAgentDisk, diskReserveOf } from "./state/disk.ts";
 import { createSealer, ensureSecretKey } from "./state/secret-key.ts";
 import { claimState } from "./state/identity.ts";
 import { ensureAgentKey, loadAgentSigner } from "./session/agent-key.ts";
-import { lowerPriority } from "./volumes/low-priority.ts";
 import type { ProgramObserver } from "./volumes/program.ts";
 import { createVolumeDisk } from "./volumes/store/volume-disk.ts";
 import { VolumeStore } from "./volumes/store/volume-store.ts";
@@ -140,7 +140,10 @@ async function serve(paths: AgentPaths): Promise<number> {
   const dashboard = new DashboardTunnel({ socketPath: DASHBOARD_SOCKET, proxyGroupId, ingress });
   // The HTTP socket is called "bulk" because it carries large transfers, such as logs and images.
   const bulkContext = { core, dashboard, engine, ingress, images, volumes, volumeHost, volumeStore, logArchive };
-  const httpServer = await serveBulk(`${paths.runtimeDir}/agent.sock`, groupId, bulkContext);
+  const httpServer = await serveBulk(`${paths.runtimeDir}/agent.sock`, groupId, {
+    ...bulkContext,
+    ...priorityControl(core),
+  });
   const stopRequest = stopSignal(systemd, core);
   systemd.ready();
   const watchdogTimer = startWatchdog(systemd, core);
@@ -266,7 +269,7 @@ function createImageCollector(
   return new ImageCollector({ engine, disk, clock, log, core, diskSpace, resolveImage: resolve });
 }
 
-/** Returns the `lowerPriority` callback for the programs that volume operations run. */
+/** Returns the `lowerPriority` callback for the programs that volume operations and log searches run. */
 function priorityControl({ clock, log }: AgentCore): { readonly lowerPriority: ProgramObserver } {
   return { lowerPriority: (processGroup) => lowerPriority({ clock, log, run: runOnHost }, processGroup) };
 }

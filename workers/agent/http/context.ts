@@ -16,6 +16,8 @@ export type BulkContext = {
   readonly images: NodeImages;
   readonly engine: ContainerEngine & AttachedContainers;
   readonly logArchive: LogArchive;
+  /** Lowers the CPU and disk priority of a log search. */
+  readonly lowerPriority?: VolumeHost["lowerPriority"];
   readonly volumes: EngineVolumes;
   readonly volumeHost: VolumeHost;
   readonly volumeStore: VolumeStore;

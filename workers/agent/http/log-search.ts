@@ -26,7 +26,7 @@ const MAX_SEARCHES = 8;
 const QUEUE_POLL_MS = 50;
 const QUEUE_TIMEOUT_MS = 30_000;
 
-type SearchContext = Pick<BulkContext, "logArchive"> & {
+type SearchContext = Pick<BulkContext, "logArchive" | "lowerPriority"> & {
   readonly core: Pick<AgentCore, "view" | "assignments" | "clock">;
 };
 
@@ -84,13 +84,15 @@ async function searchJob({ core, logArchive }: SearchContext, request: ReadLogsR
 
 /** Returns the reason if the search did not finish. */
 async function runSearch(
-  { core: { clock }, logArchive }: SearchContext,
+  { core: { clock }, logArchive, lowerPriority }: SearchContext,
   job: SearchJob,
   response: ServerResponse,
   disconnected: AbortSignal,
 ): Promise<string | undefined> {
   const stalled = new AbortController();
   const helper = startHelper(logArchive.options, job, AbortSignal.any([disconnected, stalled.signal]));
+  const onExit = helper.pid === undefined ? undefined : lowerPriority?.(helper.pid);
+  helper.once("close", () => onExit?.());
   const passOutputOn = async (): Promise<void> => {
     let timer = clock.after(MATCH_TIMEOUT_MS, () => stalled.abort());
     // Only complete lines are sent, because the helper can be killed in the middle of one.

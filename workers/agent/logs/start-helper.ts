@@ -37,7 +37,8 @@ export function startHelper(
 ): ChildProcessWithoutNullStreams {
   // The agent's unit turns off the optimising JIT compiler, which the helper needs for speed.
   const { BUN_JSC_useDFGJIT: _jitSetting, NOTIFY_SOCKET: _notifySocket, ...env } = process.env;
-  const helper = spawn(program, args, { env });
+  // `detached` gives the helper a process group, by which its priority can be lowered.
+  const helper = spawn(program, args, { env, detached: true });
   const kill = (): void => void helper.kill("SIGKILL");
   signal.addEventListener("abort", kill, { once: true });
   helper.once("close", () => signal.removeEventListener("abort", kill));

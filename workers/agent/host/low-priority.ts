@@ -1,7 +1,7 @@
-// Lowers the priority of a program that copies or backs up volume data, so that it slows down neither heartbeats nor
-// containers. A `nice` value is not enough: it only ranks processes within the agent's systemd unit, and that unit has
-// a higher priority than containers. So the program is moved to its own systemd scope. This happens after one second,
-// because it is not worth doing for short-lived programs.
+// Lowers the priority of a program that copies or backs up volume data or searches logs, so that it slows down neither
+// heartbeats nor containers. A `nice` value is not enough: it only ranks processes within the agent's systemd unit, and
+// that unit has a higher priority than containers. So the program is moved to its own systemd scope. This happens after
+// one second, because it is not worth doing for short-lived programs.
 
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
@@ -32,7 +32,7 @@ export function lowerPriority({ clock, log, run }: PriorityHost, processGroup: n
     const { exitCode, stderr } = await run(createScopeArgv(processGroup, pids));
     if (exitCode === 0 || hasExited) return;
     if (count < MAX_ATTEMPTS) timer = clock.after(DELAY_MS, () => void attempt(count + 1));
-    else log.warn("cannot lower the priority of a volume operation", { reason: stderr.trim() });
+    else log.warn("cannot lower the priority of a program", { reason: stderr.trim() });
   };
   timer = clock.after(DELAY_MS, () => void attempt(1));
   return () => {
@@ -47,7 +47,7 @@ export function lowerPriority({ clock, log, run }: PriorityHost, processGroup: n
  */
 function createScopeArgv(processGroup: number, pids: readonly string[]): readonly string[] {
   const properties = [
-    ["Description", "s", "davit volume operation"],
+    ["Description", "s", "davit background work"],
     ["PIDs", "au", `${pids.length}`, ...pids],
     ["CPUWeight", "t", WEIGHT],
     ["IOWeight", "t", WEIGHT],
@@ -57,7 +57,7 @@ function createScopeArgv(processGroup: number, pids: readonly string[]): readonl
     ["CollectMode", "s", "inactive-or-failed"],
   ];
   const manager = ["org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager"];
-  const method = ["StartTransientUnit", "ssa(sv)a(sa(sv))", `davit-volume-${processGroup}.scope`, "fail"];
+  const method = ["StartTransientUnit", "ssa(sv)a(sa(sv))", `davit-background-${processGroup}.scope`, "fail"];
   return ["busctl", "call", ...manager, ...method, `${properties.length}`, ...properties.flat(), "0"];
 }
 
