@@ -2,7 +2,7 @@
 // A power loss can drop an unsynced transaction, always as a whole.
 
 import { invariant } from "../../../src/core/model/invariant.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
+import { DavitError, DiskFullError } from "../../../src/core/model/errors.ts";
 import type { Epoch } from "../../../src/core/model/lease.ts";
 import type { AuditEntry, DavitEvent } from "../../../src/core/model/records.ts";
 import { applyChanges, copyState, emptyState, type MutableState } from "../../../src/core/model/world.ts";
@@ -18,6 +18,8 @@ export type StoreHealth = {
   readonly syncMs: number;
   /** While set, writes fail with this message. The caller cannot know whether a failed write reached the disk. */
   readonly fault?: string;
+  /** While set, writes fail and change nothing. */
+  readonly isFull?: boolean;
 };
 
 export const GOOD_STORE: StoreHealth = { syncMs: 3 };
@@ -133,11 +135,12 @@ export class SimStore implements Store {
   commit(commit: Commit): Promise<CommitResult> {
     const file = this.#file;
     file.onSubmit(commit);
-    const { syncMs, fault } = file.health;
+    const { syncMs, fault, isFull = false } = file.health;
     const waitMs = syncMs * (0.5 + this.#chance.fraction());
     return new Promise((resolve, reject) => {
       this.#scheduler.after(waitMs * this.#chance.fraction(), this.#lifetime, () => {
         try {
+          if (isFull) throw new DiskFullError("the coordinator's disk is full");
           this.#write(commit);
         } catch (error) {
           reject(error);

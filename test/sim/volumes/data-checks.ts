@@ -2,11 +2,13 @@
 // the histories that davit keeps.
 //
 // D1: every write is on some disk or in some backup, unless a command named its data or its only disk was lost.
-// D2: a new task finds all writes of the task before it, unless a user has chosen other data in between.
+// D2: a new task finds all writes of the task before it, unless a user has chosen other data in between. A task that
+//     such a choice has superseded does not start again right after its host boots.
 // D3: backups of a new volume never push out those of the volume that had the name before.
 // D5: a move, an import or a restore is not tried again after its third failure.
 
 import { parseStagingName } from "../../../src/core/model/staging-volume.ts";
+import type { VolumeTransfer } from "../../../src/core/model/volume-transfer.ts";
 import type { Commit } from "../../../src/ports/store.ts";
 import type { ViolationRecorder } from "../checks/violation.ts";
 import type { SimContainer } from "../fakes/machine-engine.ts";
@@ -19,6 +21,9 @@ import { type SimSnapshot, type VolumeModel, volumesOf } from "./volume-model.ts
 /** The events with which the coordinator confirms that a user, or `auto_promote`, has chosen other data. */
 const CHOICE_EVENTS = new Set(["volume.promoted", "volume.forgotten", "volume.removed"]);
 const COUNTED_EVENTS = /^(volume\.(promoted|moved|imported|copied|backed_up|conflict|transfer_ended)|service\.asleep)$/;
+
+/** A host that boots waits at least this long for a coordinator. */
+const CONFIRMATION_WAIT_MS = 50_000;
 
 /** The data that the newest task of a volume got. `writes` is the folder's own list, so it grows with it. */
 type CurrentData = { readonly host: Host; readonly writes: readonly string[]; readonly isDestroyed?: true };
@@ -40,9 +45,12 @@ export class DataChecks extends BaseObserver {
   #counter = 0;
   readonly #taskNumbers = new Map<string, number>();
   readonly #choiceNumbers = new Map<string, number>();
-  readonly #startedTasks = new Set<string>();
+  /** The host and the volumes of each task that has started. */
+  readonly #taskPlaces = new Map<string, { readonly host: Host; readonly volumes: readonly string[] }>();
+  /** For each task whose host was off when its volume came into use on another host: when that happened. */
+  readonly #supersededAtMs = new Map<string, number>();
   /** The failed attempts of each transfer. A coordinator that is killed may lose the record of its last one. */
-  readonly #failureCounts = new WeakMap<RunningCoordinator, Map<string, number>>();
+  readonly #failureCounts = new WeakMap<RunningCoordinator, Map<string, Set<number | undefined>>>();
 
   constructor(findings: ViolationRecorder, cluster: Cluster, model: VolumeModel) {
     super();
@@ -65,26 +73,34 @@ export class DataChecks extends BaseObserver {
       if (COUNTED_EVENTS.test(type)) this.eventCounts.set(type, (this.eventCounts.get(type) ?? 0) + 1);
     for (const change of changes)
       if (change.kind === "volumeTransfer" && change.op === "put" && change.record.failure !== undefined)
-        this.#attemptFailed(coordinator, change.record.id);
+        this.#attemptFailed(coordinator, change.record);
     for (const { type, subject } of events) if (CHOICE_EVENTS.has(type)) this.userChose(subject.name);
+    // A copy that was made before the first write shares no write with the backups, although it is the same volume.
+    for (const { type, subject } of events)
+      if (type === "volume.promoted" && this.#hasEmptyCopy(subject.name)) this.userAllowedBackupsOf(subject.name);
     for (const change of changes)
       if (change.kind === "task" && change.op === "put" && !this.#taskNumbers.has(change.record.id))
         this.#taskNumbers.set(change.record.id, ++this.#counter);
   }
 
-  /** Checks D5. */
-  #attemptFailed(coordinator: RunningCoordinator, transferId: string): void {
-    const counts = this.#failureCounts.get(coordinator) ?? new Map<string, number>();
-    const count = (counts.get(transferId) ?? 0) + 1;
-    this.#failureCounts.set(coordinator, counts.set(transferId, count));
-    this.#findings.check("D5", count < 3, () => `transfer ${transferId} goes on after ${count} failures`);
+  #hasEmptyCopy(name: string): boolean {
+    return this.#cluster.nodes.some((host) => this.#model.diskOf(host).writesOf(name)?.length === 0);
+  }
+
+  /** Checks D5. A failure that a full disk kept the coordinator from saving is submitted again with the same number. */
+  #attemptFailed(coordinator: RunningCoordinator, { id, failedTries }: VolumeTransfer): void {
+    const counts = this.#failureCounts.get(coordinator) ?? new Map<string, Set<number | undefined>>();
+    const numbers = (counts.get(id) ?? new Set()).add(failedTries);
+    this.#failureCounts.set(coordinator, counts.set(id, numbers));
+    this.#findings.check("D5", numbers.size < 3, () => `transfer ${id} goes on after ${numbers.size} failures`);
   }
 
   /** Checks D2. A node that is cut off cannot know of a choice, so tasks from before the choice are exempt. */
   override containerStarted(host: Host, container: SimContainer): void {
     const taskId = container.request?.task.taskId;
-    if (taskId === undefined || this.#startedTasks.has(taskId)) return;
-    this.#startedTasks.add(taskId);
+    if (taskId === undefined) return;
+    if (this.#taskPlaces.has(taskId)) return this.#checkRestart(taskId, container);
+    this.#taskPlaces.set(taskId, { host, volumes: volumesOf(container) });
     for (const name of volumesOf(container)) {
       if ((this.#taskNumbers.get(taskId) ?? 0) < (this.#choiceNumbers.get(name) ?? 0)) continue;
       const writes = this.#model.diskOf(host).writesOf(name) ?? [];
@@ -98,7 +114,17 @@ export class DataChecks extends BaseObserver {
           `${container.name} starts on ${host.name} without ${missing.length} writes of ${name} from ${previous?.host.name}`,
       );
       this.#current.set(name, { host, writes });
+      for (const [otherId, other] of this.#taskPlaces)
+        if (!other.host.isUp && other.volumes.includes(name))
+          this.#supersededAtMs.set(otherId, this.#cluster.simulation.nowMs);
     }
+  }
+
+  /** A node cannot protect a volume of which its assignments do not yet say that it exists. */
+  #checkRestart(taskId: string, { name, request }: SimContainer): void {
+    const sinceMs = this.#cluster.simulation.nowMs - (this.#supersededAtMs.get(taskId) ?? -Infinity);
+    if (sinceMs < CONFIRMATION_WAIT_MS && request?.task.volumes.some(({ mustExist, lineage }) => mustExist && lineage))
+      this.#findings.report("D2", `${name} starts again after a reboot, on superseded data`);
   }
 
   /** The next task of the volume may start from any data. */
@@ -115,6 +141,7 @@ export class DataChecks extends BaseObserver {
 
   /** A restored coordinator knows nothing of data that is gone or given up. */
   coordinatorRestored(): void {
+    this.#supersededAtMs.clear();
     for (const [name, data] of this.#current) if (data.isDestroyed === true) this.userChose(name);
   }
 
@@ -132,6 +159,7 @@ export class DataChecks extends BaseObserver {
     const disk = this.#model.diskOf(host);
     const writes = disk.writesOf(name);
     const existed = disk.entries.delete(name);
+    this.#model.deletedVolumes.add(`${host.name} ${name}`);
     if (writes !== undefined && this.#namedFolders.has(writes)) this.#release(writes);
     return existed;
   }
@@ -143,7 +171,15 @@ export class DataChecks extends BaseObserver {
     const [writes = [], current] = [disk.writesOf(name), this.#current.get(name)];
     if (current?.writes === writes) this.#current.set(name, { ...current, isDestroyed: true });
     disk.entries.delete(name);
+    this.#model.deletedVolumes.add(`${host.name} ${name}`);
     this.#release(writes);
+  }
+
+  /** Deletes a volume's files as `rm -rf` in its container would. If it regrows quickly, its backups may push out older ones. */
+  empty(host: Host, name: string): void {
+    this.poll();
+    this.userAllowedBackupsOf(name);
+    this.#release(this.#model.diskOf(host).writesOf(name)?.splice(0) ?? []);
   }
 
   /** Checks D3. Otherwise `keep` has named the snapshot. */

@@ -1,7 +1,7 @@
 // Acts as a user who works with data: moves, drains, promotes, forgets, imports, restores, prunes, stops services and
 // restores the coordinator, at random and whatever state the cluster is in. davit may refuse any of it.
 
-import type { Command } from "../../../src/core/commands/command.ts";
+import { type Command, unchanged } from "../../../src/core/commands/command.ts";
 import { wakeServices } from "../../../src/core/commands/idle-scaling.ts";
 import { confirmDead, removeNode, updateNode } from "../../../src/core/commands/nodes.ts";
 import { removeService } from "../../../src/core/commands/services.ts";
@@ -23,6 +23,7 @@ import type { Volume } from "../../../src/core/model/records.ts";
 import type { StackSpec } from "../../../src/core/model/service-spec.ts";
 import { stagingName } from "../../../src/core/model/staging-volume.ts";
 import type { State, World } from "../../../src/core/model/world.ts";
+import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import type { ViolationRecorder } from "../checks/violation.ts";
 import type { StoreFile } from "../fakes/sim-store.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
@@ -62,9 +63,16 @@ export const ACTION_NAMES = [
   "fill disk",
   "fail reads",
   "remove node",
+  "empty volume",
+  "move onto other data",
+  "mount from another stack",
+  "fill coordinator's disk",
 ] as const;
 export type ActionName = (typeof ACTION_NAMES)[number];
 const FREQUENT_ACTIONS: readonly ActionName[] = ["move", "move", "stop", "lose node", "restore coordinator"];
+
+/** davit keeps a limited number of second copies of a volume that is emptied again and again. */
+const MAX_EMPTIED_VOLUMES = 3;
 
 type Action = (volume: Volume, host: Host) => unknown;
 
@@ -76,6 +84,7 @@ export class DataOperator {
   readonly #backups: StoreFile[] = [];
   readonly #actions: readonly Action[];
   #nodeReturnsMs = 0;
+  #emptiedCount = 0;
 
   constructor(input: DataOperatorInput) {
     this.#input = input;
@@ -98,6 +107,10 @@ export class DataOperator {
       "fill disk": this.#fillDisk,
       "fail reads": this.#failReads,
       "remove node": this.#removeNode,
+      "empty volume": this.#emptyVolume,
+      "move onto other data": this.#moveOntoOtherData,
+      "mount from another stack": this.#mountFromAnotherStack,
+      "fill coordinator's disk": this.#fillCoordinatorDisk,
     };
     // Each run leaves some actions out, so that the others happen more often.
     const names = input.actions ?? [...FREQUENT_ACTIONS, ...ACTION_NAMES.filter(() => this.#chance.happens(0.6))];
@@ -337,6 +350,53 @@ export class DataOperator {
     cluster.simulation.journal.write("fault", `somebody deletes ${name} on ${host.name}`);
     for (const container of users) host.engine.remove(container);
     checks.destroy(host, name);
+  };
+
+  /** The container goes on writing afterwards. */
+  readonly #emptyVolume: Action = ({ id, name }) => {
+    const { model, checks, cluster } = this.#input;
+    const host = this.#hostOf(cluster.state.volumePin.get(id)?.nodeIds[0]);
+    if (host === undefined || !model.diskOf(host).inUse.has(name) || this.#chance.happens(0.7)) return;
+    if (this.#emptiedCount++ >= MAX_EMPTIED_VOLUMES) return;
+    cluster.simulation.journal.write("fault", `somebody empties ${name} on ${host.name}`);
+    checks.empty(host, name);
+  };
+
+  /** The other data is removed later, unless davit has been told to use it. */
+  readonly #moveOntoOtherData: Action = (volume, host) => {
+    const { model, checks, cluster } = this.#input;
+    const { nodeIds = [], staleNodeIds = [] } = cluster.state.volumePin.get(volume.id) ?? {};
+    const [disk, { name }] = [model.diskOf(host), volume];
+    if (nodeIds.length === 0 || [...nodeIds, ...staleNodeIds].includes(host.id) || disk.entries.has(name))
+      return undefined;
+    const entry = disk.put(name, [model.nextId("foreign")]);
+    model.foreignFolders.add(disk.writesOf(name) ?? []);
+    cluster.simulation.journal.write("fault", `somebody creates ${name} on ${host.name}`);
+    cluster.simulation.scheduler.after(30_000, undefined, () => {
+      const isUntouched = disk.entries.get(name) === entry && entry.files.size === 0;
+      if (isUntouched && model.usersOf(host, name).length === 0) checks.destroy(host, name);
+    });
+    return this.move(volume, host);
+  };
+
+  /** The other stack has no tasks, and is removed again at once. */
+  readonly #mountFromAnotherStack: Action = async ({ id, name }) => {
+    const stack = stackOf("ci", [serviceOf("ci", "reader", { replicas: 0, volume: name })]);
+    const deploy = deployStack({ ...stack, volumes: stack.volumes.map((volume) => ({ ...volume, external: true })) });
+    const isDeployed = await this.run(`deploy ci with ${name}`, (state, context) => {
+      const { stack: owner, originalName } = state.volume.get(id) ?? {};
+      return owner === undefined || originalName !== undefined ? unchanged(undefined) : deploy(state, context);
+    });
+    if (isDeployed) await this.run("remove ci", removeStack({ name: "ci", volumes: false }));
+  };
+
+  readonly #fillCoordinatorDisk: Action = () => {
+    const { machine, simulation } = this.#input.cluster;
+    simulation.journal.write("fault", "the coordinator's disk is full");
+    machine.file.health = { ...machine.file.health, isFull: true };
+    simulation.scheduler.after(this.#chance.between(1_000, 8_000), undefined, () => {
+      machine.file.health = { ...machine.file.health, isFull: false };
+    });
   };
 
   readonly #fillDisk: Action = (_, host) => {

@@ -19,8 +19,9 @@ import { Cluster } from "../world/cluster.ts";
 import { DataChecks } from "./data-checks.ts";
 import { DataOperator } from "./data-operator.ts";
 import { AdviceFollower } from "./follow-advice.ts";
+import { ProtectionChecks } from "./protection-checks.ts";
 import { SimVolumeClients } from "./volume-clients.ts";
-import { VolumeModel } from "./volume-model.ts";
+import { UNWRITTEN_SUFFIX, VolumeModel } from "./volume-model.ts";
 
 const FAULT_PHASE_MS = 240_000;
 /** Every tenth run is long enough for `auto_promote` to act on a node that nobody has confirmed dead. */
@@ -43,7 +44,8 @@ export function runVolumeSeed(options: RunOptions): RunResult {
 function randomStack(name: string, chance: SeededRandom): StackSpec {
   const service = serviceOf(name, "db", { replicas: 1, volume: `${name}_data` });
   const { container } = service.template;
-  const second = container.mounts.map((mount) => ({ ...mount, volume: `${name}_logs`, target: "/logs" }));
+  const secondName = `${name}${chance.happens(0.3) ? UNWRITTEN_SUFFIX : "_logs"}`;
+  const second = container.mounts.map((mount) => ({ ...mount, volume: secondName, target: "/second" }));
   const mounts = [...container.mounts, ...(chance.happens(0.3) ? second : [])];
   const template = { ...service.template, container: { ...container, mounts } };
   const sleep = chance.happens(0.3) && { scale: { min: 0, idleMs: 30_000, ports: [5432] } };
@@ -82,7 +84,7 @@ class VolumeRun {
     const findings = new ViolationRecorder(() => simulation.nowMs);
     const model = new VolumeModel(cluster);
     const checks = new DataChecks(findings, cluster, model);
-    simulation.observers.push(checks, model);
+    simulation.observers.push(checks, new ProtectionChecks(findings, cluster, model), model);
     simulation.journal.onError = (who, message, { reason = "" } = {}) => {
       if (/invariant broken|the plan does not converge/.test(`${message} ${reason}`))
         findings.report("broken", `${who}: ${message}: ${reason}`);

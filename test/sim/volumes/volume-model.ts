@@ -11,6 +11,8 @@ import { BaseObserver, CLUSTER_ID } from "../world/simulation.ts";
 
 const WRITE_INTERVAL_MS = 4_000;
 const DISK_CALL_MS = 5;
+/** Containers write nothing to a volume whose name ends with this. */
+export const UNWRITTEN_SUFFIX = "_uploads";
 
 export type SimSnapshot = { readonly id: string; readonly atMs: number; readonly writes: readonly string[] };
 
@@ -23,6 +25,10 @@ export class VolumeModel extends BaseObserver {
   readonly failingHosts = new Set<Host>();
   /** The time until which the containers of a volume are paused, keyed by host and volume. */
   readonly pausedUntilMs = new Map<string, number>();
+  /** The volumes that somebody or davit has ever deleted, keyed by host and volume. */
+  readonly deletedVolumes = new Set<string>();
+  /** The folders that somebody has created with Docker, under the name of one of the cluster's volumes. */
+  readonly foreignFolders = new WeakSet<readonly string[]>();
   onWrite: (volume: string, write: string) => void = () => {};
   readonly #cluster: Cluster;
   readonly #disks = new Map<Host, VolumeNode>();
@@ -80,7 +86,9 @@ export class VolumeModel extends BaseObserver {
     const { scheduler } = this.#cluster.simulation;
     const { startedMs } = container;
     // A container keeps the folders that it started with, even if they are renamed.
-    const folders = volumesOf(container).map((name) => ({ name, writes: this.diskOf(host).writesOf(name) }));
+    const folders = volumesOf(container)
+      .filter((name) => !name.endsWith(UNWRITTEN_SUFFIX))
+      .map((name) => ({ name, writes: this.diskOf(host).writesOf(name) }));
     const writeLater = (): void =>
       void scheduler.after(host.chance.exponential(WRITE_INTERVAL_MS), undefined, () => {
         if (container.startedMs !== startedMs) return;

@@ -1,0 +1,90 @@
+// Checks what davit records and says about a volume's protection.
+//
+// D5: no service is stopped for a move whose target has other data, and a transfer to a full disk is not tried again.
+// D6: a second copy that davit records as complete is on its node.
+// D7: only the stack that owns a volume changes its backups and its second copy.
+// D8: the advice for a volume that is gone names its second copy before an empty volume.
+
+import { volumeView } from "../../../src/api/volumes/volume-views.ts";
+import { hasBackupOrReplica, hasSameSettings } from "../../../src/core/commands/volumes/volume-settings.ts";
+import type { Volume } from "../../../src/core/model/records.ts";
+import type { VolumeReplica } from "../../../src/core/model/volume-replica.ts";
+import type { VolumeTransfer } from "../../../src/core/model/volume-transfer.ts";
+import { volumeProblems } from "../../../src/core/problems/volumes.ts";
+import type { Commit } from "../../../src/ports/store.ts";
+import type { ViolationRecorder } from "../checks/violation.ts";
+import type { Cluster } from "../world/cluster.ts";
+import type { RunningCoordinator } from "../world/coordinator-machine.ts";
+import { BaseObserver } from "../world/simulation.ts";
+import type { VolumeModel } from "./volume-model.ts";
+
+export class ProtectionChecks extends BaseObserver {
+  readonly #findings: ViolationRecorder;
+  readonly #cluster: Cluster;
+  readonly #model: VolumeModel;
+  /** The foreign folder that each move's target had when the move began. */
+  readonly #obstacles = new Map<string, readonly string[] | undefined>();
+
+  constructor(findings: ViolationRecorder, cluster: Cluster, model: VolumeModel) {
+    super();
+    this.#findings = findings;
+    this.#cluster = cluster;
+    this.#model = model;
+  }
+
+  override commitSubmitted(_coordinator: RunningCoordinator, { changes }: Commit): void {
+    for (const change of changes) {
+      if (change.op !== "put") continue;
+      if (change.kind === "volumeTransfer") this.#checkTransfer(change.record);
+      if (change.kind === "volumeReplica") this.#checkReplicaExists(change.record);
+      if (change.kind === "volume") this.#checkSettings(change.record);
+    }
+    for (const volume of this.#cluster.state.volume.values()) this.#checkAdvice(volume);
+  }
+
+  #checkTransfer(transfer: VolumeTransfer): void {
+    const { id, from, isLocked, failure = "" } = transfer;
+    this.#findings.check("D5", !failure.includes("No space"), () => `transfer ${id} goes on although the disk is full`);
+    const folder = this.#foreignFolderOf(transfer);
+    if (!this.#obstacles.has(id)) this.#obstacles.set(id, folder);
+    if (from !== undefined && isLocked === true && folder !== undefined && folder === this.#obstacles.get(id))
+      this.#findings.report("D5", `move ${id} stops its services although its target has other data`);
+  }
+
+  #foreignFolderOf({ to, volumeIds }: VolumeTransfer): readonly string[] | undefined {
+    const { state, nodes } = this.#cluster;
+    const host = nodes.find(({ id }) => id === to);
+    return volumeIds
+      .map((id) => host && this.#model.diskOf(host).entries.get(state.volume.get(id)?.name ?? ""))
+      .map((entry) => (entry?.files.size === 0 ? entry.data?.writes : undefined))
+      .find((writes) => writes !== undefined && this.#model.foreignFolders.has(writes));
+  }
+
+  #checkReplicaExists({ id, nodeId, volumeIds, snapshotAtMs }: VolumeReplica): void {
+    const { state, nodes } = this.#cluster;
+    const host = nodes.find((candidate) => candidate.id === nodeId);
+    if (host === undefined || snapshotAtMs === undefined || snapshotAtMs !== state.volumeReplica.get(id)?.stagedAtMs)
+      return;
+    for (const name of volumeIds.flatMap((volumeId) => state.volume.get(volumeId)?.name ?? [])) {
+      const isThere =
+        this.#model.diskOf(host).entries.has(name) || this.#model.deletedVolumes.has(`${host.name} ${name}`);
+      this.#findings.check("D6", isThere, () => `the second copy of ${name} is complete, but is not on ${host.name}`);
+    }
+  }
+
+  /** The stacks of a run never change their settings. */
+  #checkSettings(volume: Volume): void {
+    const before = this.#cluster.state.volume.get(volume.id);
+    if (before !== undefined && hasBackupOrReplica(before) && !hasSameSettings(before, volume))
+      this.#findings.report("D7", `the backups or the second copy of ${volume.name} have changed`);
+  }
+
+  #checkAdvice(volume: Volume): void {
+    const { state } = this.#cluster;
+    if (state.volumePin.get(volume.id)?.isMissing !== true) return;
+    const view = volumeView(state, volume);
+    const remedy = volumeProblems(view, () => 0).find(({ kind }) => kind === "volume_data_missing")?.remedy;
+    if (remedy !== undefined && view.copy?.at !== undefined && !/volume promote.*volume forget/.test(remedy))
+      this.#findings.report("D8", `the advice for ${volume.name} lacks its second copy: ${remedy}`);
+  }
+}
