@@ -157,7 +157,8 @@ const notifyTest = buildCommand<Record<never, never>, string[], CliContext>({
   },
   async func(_flags, ...refs) {
     const client = await this.client();
-    const names = refs.length > 0 ? refs : (await client("GET /v1/notification-channels")).map(({ name }) => name);
+    const channels = await client("GET /v1/notification-channels");
+    const names = refs.length > 0 ? refs : channels.map(({ name }) => name);
     if (names.length === 0)
       throw new DavitError("not_found", "cannot send a test message: there are no channels", {
         hint: "add one with davit notify add KIND ADDRESS",
@@ -167,9 +168,10 @@ const notifyTest = buildCommand<Record<never, never>, string[], CliContext>({
     );
     for (const { channel, error } of results)
       printResult(this, `${channel}: ${error === undefined ? "delivered" : `failed: ${error}`}`);
-    if (results.every(({ ok }) => ok)) return;
-    printInfo(this, "to change an address, run davit notify add KIND --name NAME --replace");
-    this.process.exitCode = EXIT.failed;
+    const failed = channels.filter(({ name }) => results.some(({ channel, ok }) => channel === name && !ok));
+    for (const { name, kind } of failed)
+      printInfo(this, `to change the address of ${name}, run davit notify add ${kind} --name ${name} --replace`);
+    if (results.some(({ ok }) => !ok)) this.process.exitCode = EXIT.failed;
   },
 });
 

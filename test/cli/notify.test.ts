@@ -53,8 +53,9 @@ describe("davit notify", () => {
     expect(await davit(["notify", "test", "ntfy"])).toMatchObject({
       code: 1,
       stdout: expect.stringContaining("status 404") as string,
+      stderr: expect.stringContaining("davit notify add ntfy --name ntfy --replace") as string,
     });
-    expect((await davit(["status"])).stdout).toContain("channel ntfy does not accept notifications");
+    expect((await davit(["status"])).stdout).toContain("channel ntfy has delivery failures");
     expect((await davit(["notify", "add", "ntfy", `${receiver.url}/right`])).code).toBe(4);
     await davit(["notify", "add", "ntfy", `${receiver.url}/right`, "--replace"]);
     expect((await davit(["status"])).stdout).not.toContain("channel");

@@ -96,7 +96,10 @@ test.each([
   ["does not offer STARTTLS", () => `smtp://${LOGIN}127.0.0.1:${trusted.ports.plain}?${MAILBOXES}`],
   ["certificate is not trusted", () => `smtp://${LOGIN}127.0.0.1:${untrusted.ports.startTls}?${MAILBOXES}`],
   ["check the scheme", () => `smtps://${LOGIN}127.0.0.1:${trusted.ports.plain}?${MAILBOXES}`],
-  ["refuses 1 of the 3 recipients", () => `smtp://127.0.0.1:${untrusted.ports.plain}?${MAILBOXES},nobody@example.org`],
+  [
+    "refuses recipient 3 of 3 (SMTP code 550)",
+    () => `smtp://127.0.0.1:${untrusted.ports.plain}?${MAILBOXES},nobody@example.org`,
+  ],
 ])("a failed e-mail is explained with '%s', and neither output nor log has the address", async (reason, addressOf) => {
   const { exitCode, stdout } = await sendTest(addressOf());
   expect([exitCode, stdout]).toEqual([1, expect.stringContaining(reason)]);
@@ -117,7 +120,7 @@ test("channels and messages are kept when the coordinator restarts, and when it 
   await restored.start();
   try {
     expect(await read(restored)).toEqual(before);
-    expect(await restored.must(["notify", "test"])).toBe("email: delivered\n");
+    expect(await restored.must(["notify", "test"])).toBe("email: delivered");
   } finally {
     await restored.stop();
   }

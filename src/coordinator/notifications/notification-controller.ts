@@ -105,10 +105,12 @@ export class NotificationController extends Controller implements NotificationBa
   }
 
   messages(): readonly NotificationView[] {
-    return this.#state.outbox.entries.toReversed().map(({ message, deliveries }) => {
+    const views = this.#state.outbox.entries.toReversed().map(({ message, deliveries }) => {
       const { id, createdAt, kind, severity, title, text } = message;
       return { id, createdAt, kind, severity, title, text, deliveries };
     });
+    // A test message is stored when its channel has answered, which can be out of order.
+    return views.sort((a, b) => b.createdAt.localeCompare(a.createdAt));
   }
 
   async test(channel: NotificationChannel): Promise<string | undefined> {

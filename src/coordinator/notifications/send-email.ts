@@ -30,7 +30,7 @@ export async function sendEmail(address: SmtpAddress, message: Message): Promise
     socketTimeout: SEND_TIMEOUT_MS,
   });
   try {
-    const { rejected } = await transport.sendMail({
+    const { rejected, rejectedErrors = [] } = await transport.sendMail({
       from: { name: "davit", address: from },
       to: [...to],
       subject: message.title,
@@ -40,17 +40,25 @@ export async function sendEmail(address: SmtpAddress, message: Message): Promise
       headers: { "Auto-Submitted": "auto-generated" },
     });
     if (rejected.length === 0) return undefined;
-    // Another attempt would repeat the message to the recipients who have it.
-    return { reason: `the mail server refuses ${rejected.length} of the ${to.length} recipients`, isPermanent: true };
+    const positions = to.flatMap((mailbox, index) => (rejected.includes(mailbox) ? [index + 1] : []));
+    const recipients = positions.length > 0 ? `recipient ${positions.join(" and ")} of ${to.length}` : "a recipient";
+    const code = rejectedErrors[0]?.responseCode ?? "unknown";
+    return {
+      reason: `the mail server refuses ${recipients} (SMTP code ${code}); the others got the message`,
+      isPartial: true,
+    };
   } catch (error) {
-    return failureOf(error);
+    return failureOf(error, address);
   } finally {
     transport.close();
   }
 }
 
-function failureOf(error: unknown): SendFailure {
+function failureOf(error: unknown, { tls }: SmtpAddress): SendFailure {
   const { code = "", responseCode } = error as { readonly code?: string; readonly responseCode?: number };
+  // A server that expects TLS from the start sends no greeting.
+  if (code === "ETIMEDOUT" && tls !== "implicit")
+    return { reason: `${describeConnectionError(error)}; if its port expects TLS from the start, use smtps://` };
   if (responseCode === undefined) return { reason: describeConnectionError(error) };
   const explanation = EXPLANATION_BY_CODE[code] ?? "the mail server reports an error";
   return {

@@ -1,6 +1,7 @@
 // Sends one HTTP request to a channel and explains its failure. The explanation comes from the status code alone,
 // because the body of a response may repeat the secret address.
 
+import type { NotificationChannelKind } from "../../contract/constants.ts";
 import type { HttpAddress } from "../../core/notifications/address.ts";
 import type { SendFailure } from "../../core/notifications/outbox.ts";
 import { describeConnectionError, SEND_TIMEOUT_MS } from "./connection-errors.ts";
@@ -15,10 +16,19 @@ const EXPLANATION_BY_STATUS: Readonly<Record<number, string>> = {
   413: "the message is too large for it",
   429: "it limits the number of messages",
 };
+const TELEGRAM_EXPLANATION_BY_STATUS: Readonly<Record<number, string>> = {
+  400: "check chat_id, and that you have started the bot or added it to the chat",
+  401: "the bot's token is wrong",
+  403: "the bot is blocked, or is not a member of the chat",
+  404: "the bot's token is wrong",
+};
+/** The receivers of webhooks and pings can answer with anything. The other services never answer with a web page. */
+const KINDS_WITH_ANY_RESPONSE: ReadonlySet<NotificationChannelKind> = new Set(["webhook", "ping"]);
 const REJECTION_STATUSES: ReadonlySet<number> = new Set([400, 413, 422]);
 
 /** Sends a POST request, or a GET request if `request` is undefined. Only a status of 2xx is a success. */
 export async function sendHttp(
+  kind: NotificationChannelKind,
   { url, credentials }: HttpAddress,
   request: HttpRequest | undefined,
   nowMs: number,
@@ -37,7 +47,7 @@ export async function sendHttp(
       keepalive: false,
       signal: AbortSignal.timeout(SEND_TIMEOUT_MS),
     });
-    const failure = response.ok ? undefined : await failureOf(response, nowMs);
+    const failure = response.ok ? await webPageFailure(kind, response) : await failureOf(kind, response, nowMs);
     await response.body?.cancel().catch(() => undefined);
     return failure;
   } catch (error) {
@@ -45,12 +55,21 @@ export async function sendHttp(
   }
 }
 
-async function failureOf(response: Response, nowMs: number): Promise<SendFailure> {
+/** Looks at the body and not at its type, because Slack labels its plain "ok" as HTML. */
+async function webPageFailure(kind: NotificationChannelKind, response: Response): Promise<SendFailure | undefined> {
+  if (KINDS_WITH_ANY_RESPONSE.has(kind) || !(await firstChunk(response)).trimStart().startsWith("<")) return undefined;
+  return {
+    reason:
+      "the server answered with a web page: the address is that of a page or a login, not one that takes messages",
+  };
+}
+
+async function failureOf(kind: NotificationChannelKind, response: Response, nowMs: number): Promise<SendFailure> {
   const { status } = response;
   const explanation =
     status >= 300 && status < 400
       ? "davit follows no redirects, so use the final address"
-      : EXPLANATION_BY_STATUS[status];
+      : ((kind === "telegram" ? TELEGRAM_EXPLANATION_BY_STATUS[status] : undefined) ?? EXPLANATION_BY_STATUS[status]);
   return {
     reason: `the server answered with HTTP status ${status}${explanation === undefined ? "" : `: ${explanation}`}`,
     retryAfterMs: await retryAfterMs(response, nowMs),
@@ -62,14 +81,15 @@ async function failureOf(response: Response, nowMs: number): Promise<SendFailure
 /** Reads the header Retry-After (seconds or a date), or else the field `retry_after` of Discord and Telegram. */
 async function retryAfterMs(response: Response, nowMs: number): Promise<number | undefined> {
   const value =
-    response.headers.get("retry-after") ?? (response.status === 429 ? await retryAfterField(response) : undefined);
+    response.headers.get("retry-after") ??
+    (response.status === 429 ? /"retry_after"\s*:\s*([\d.]+)/.exec(await firstChunk(response))?.[1] : undefined);
   if (value === undefined) return undefined;
   const delayMs = /^[\d.]+$/.test(value) ? Number(value) * 1_000 : Date.parse(value) - nowMs;
   return Number.isNaN(delayMs) ? undefined : delayMs;
 }
 
 /** Reads only the first chunk of the body, because a body can be of any size. */
-async function retryAfterField({ body }: Response): Promise<string | undefined> {
-  for await (const chunk of body ?? []) return /"retry_after"\s*:\s*([\d.]+)/.exec(Buffer.from(chunk).toString())?.[1];
-  return undefined;
+async function firstChunk({ body }: Response): Promise<string> {
+  for await (const chunk of body ?? []) return Buffer.from(chunk).toString();
+  return "";
 }

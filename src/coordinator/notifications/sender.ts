@@ -11,11 +11,11 @@ import { sendHttp } from "./send-http.ts";
 export function createSender(unseal: (sealed: string) => string, clock: Pick<Clock, "nowMs">): Send {
   const send: Send = ({ kind, sealedAddress, sealedSigningSecret }, message) => {
     const [url, nowMs] = [unseal(sealedAddress), clock.nowMs()];
-    if (kind === "ping" || message === undefined) return sendHttp(parseHttpAddress(kind, url), undefined, nowMs);
+    if (kind === "ping" || message === undefined) return sendHttp(kind, parseHttpAddress(kind, url), undefined, nowMs);
     if (kind === "email") return sendEmail(parseSmtpAddress(url), message);
     const address = parseHttpAddress(kind, url);
     const signingSecret = sealedSigningSecret === undefined ? "" : unseal(sealedSigningSecret);
-    return sendHttp(address, REQUEST_BUILDERS[kind]({ message, address, signingSecret, nowMs }), nowMs);
+    return sendHttp(kind, address, REQUEST_BUILDERS[kind]({ message, address, signingSecret, nowMs }), nowMs);
   };
   return async (channel, message) => {
     try {

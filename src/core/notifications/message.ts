@@ -21,7 +21,6 @@ const OMISSION_BYTES = 60;
 const MAX_PROBLEM_LIST_BYTES = 14_000;
 
 const PREFIX_BY_KIND = { new: "", flapping: "Flapping: ", changed: "", reminder: "Reminder: ", resolved: "Resolved: " };
-const FLAPPING_NOTE = "It comes and goes. davit reports its end when it has settled, which can take an hour.";
 
 /** A problem as programs get it in the body of a webhook. */
 type ProblemUpdate = Pick<ClusterProblem, "id" | "kind" | "severity" | "subject" | "summary" | "reason" | "remedy"> & {
@@ -103,7 +102,7 @@ function describeReport(report: Report, maxBytes: number): string {
           `Since: ${began}`,
           ...(reason === "" ? [] : [`Reason: ${oneLine(reason, MAX_DETAIL_BYTES)}`]),
           `Remedy: ${oneLine(remedy, MAX_DETAIL_BYTES)}`,
-          ...(kind === "flapping" ? [FLAPPING_NOTE] : []),
+          ...(kind === "flapping" ? [flappingNote(entry)] : []),
         ];
   if (consequences.length === 0) return lines.join("\n");
   lines.push(kind === "resolved" ? "These have ended, too:" : "As a result (davit status has their remedies):");
@@ -115,6 +114,13 @@ function describeReport(report: Report, maxBytes: number): string {
   );
   const omitted = consequences.length - listed.length;
   return [...lines, ...listed, ...(omitted === 0 ? [] : [`- and ${omitted} more`])].join("\n");
+}
+
+function flappingNote({ isPresent, occurrences, recentReportsMs }: TrackedProblem): string {
+  const count = occurrences.length + Number(isPresent);
+  const history =
+    recentReportsMs.length > 0 ? "It has returned within an hour" : `It has occurred ${count} times in 30 minutes`;
+  return `${history}${isPresent ? "" : ", but is absent right now"}. davit reports its end when it has settled, which can take an hour.`;
 }
 
 function reportHeadline({ kind, entry }: Report): string {

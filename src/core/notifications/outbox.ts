@@ -6,7 +6,7 @@ import type { NotificationChannel } from "../model/notification-channel.ts";
 import type { Message } from "./message.ts";
 import { HOUR_MS, MINUTE_MS } from "./tracked-problems.ts";
 
-/** How many messages are kept. If more are pending, the oldest are dropped. */
+/** How many messages are kept. If more are pending, the oldest are dropped. Test messages do not count. */
 const MAX_MESSAGES = 50;
 const MAX_PENDING_MS = 24 * HOUR_MS;
 /** The waits after consecutive failures. The last one repeats. */
@@ -27,6 +27,8 @@ export type SendFailure = {
   readonly isRejected?: boolean;
   /** Set if the message must not be sent again. */
   readonly isPermanent?: boolean;
+  /** Set if some recipients got the message. Another attempt would repeat it to them. */
+  readonly isPartial?: boolean;
 };
 
 type Delivery = NotificationView["deliveries"][number];
@@ -63,7 +65,18 @@ export function enqueue(
   nowMs: number,
 ): Outbox {
   const deliveries = channels.map(({ name }): Delivery => ({ channel: name, state: "pending", attempts: 0 }));
-  return { ...outbox, entries: [...outbox.entries, { message, queuedMs: nowMs, deliveries }].slice(-MAX_MESSAGES) };
+  const tests = outbox.entries.filter((entry) => entry.message.kind === "test");
+  const reports = outbox.entries.filter((entry) => entry.message.kind !== "test");
+  // A test message replaces the previous one of its channel, so tests cannot push reports out.
+  const dropped =
+    message.kind === "test"
+      ? [
+          ...tests.filter((entry) => entry.deliveries[0]?.channel === channels[0]?.name),
+          ...tests.slice(0, 1 - MAX_MESSAGES),
+        ]
+      : reports.slice(0, 1 - MAX_MESSAGES);
+  const kept = outbox.entries.filter((entry) => !dropped.includes(entry));
+  return { ...outbox, entries: [...kept, { message, queuedMs: nowMs, deliveries }] };
 }
 
 /** Gives up on deliveries that are too old or whose channel was removed, and forgets removed channels. */
@@ -99,6 +112,8 @@ export function recordAttempt(outbox: Outbox, attempt: Attempt, isTest = false):
     if (delivery.channel !== channel.name) return delivery;
     const attempts = delivery.attempts + 1;
     if (failure === undefined) return { channel: channel.name, state: "delivered", attempts };
+    if (failure.isPartial === true)
+      return { channel: channel.name, state: "delivered", attempts, error: failure.reason };
     const isFinal =
       isTest ||
       failure.isPermanent === true ||

@@ -10,7 +10,7 @@ export function channelProblems({ name, kind, state, error = "" }: NotificationC
     problemOf(subjectOf("channel", { id: name, name }), {
       kind: "channel_failing",
       severity: "warning",
-      summary: kind === "ping" ? "does not accept pings" : "does not accept notifications",
+      summary: "has delivery failures",
       reason: error,
       remedy: `Remove the cause, then run davit notify test ${name}. To change the address, run davit notify add ${kind} --name ${name} --replace.`,
     }),

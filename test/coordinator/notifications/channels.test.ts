@@ -127,6 +127,30 @@ describe("failures", () => {
     expect(receiver.requests).toHaveLength(1);
   });
 
+  test.each(["ntfy", "slack", "discord"] as const)(
+    "a web page with the status 200 is no delivery to %s, but a plain 'ok' is",
+    async (kind) => {
+      const receiver = startReceiver();
+      const headers = { "content-type": "text/html" };
+      receiver.respond = ({ path }) => new Response(path === "/hook" ? "ok" : "\n<!DOCTYPE html>", { headers });
+      expect((await send(kind, `${receiver.url}/login`))?.reason).toContain("a web page");
+      expect(await send(kind, `${receiver.url}/hook`)).toBeUndefined();
+      expect(await send("webhook", `${receiver.url}/login`)).toBeUndefined();
+    },
+  );
+
+  test("Discord's empty response is a delivery", async () => {
+    const receiver = Object.assign(startReceiver(), { respond: () => new Response(null, { status: 204 }) });
+    expect(await send("discord", receiver.url)).toBeUndefined();
+  });
+
+  test("Telegram's status 400 is explained as a wrong chat", async () => {
+    const receiver = Object.assign(startReceiver(), { respond: () => new Response("", { status: 400 }) });
+    expect((await send("telegram", `${receiver.url}/bot1:abc/sendMessage?chat_id=1`))?.reason).toContain(
+      "check chat_id",
+    );
+  });
+
   test("the status 410 ends the attempts for a message", async () => {
     const receiver = Object.assign(startReceiver(), { respond: () => new Response("", { status: 410 }) });
     expect(await send("webhook", receiver.url)).toMatchObject({ isPermanent: true });

@@ -241,6 +241,7 @@ describe("flapping", () => {
       await notifier.run(90);
     }
     expect(notifier.titles()).toEqual(["Flapping: service web does not run"]);
+    expect(notifier.delivered[0]?.message?.text).toContain("3 times in 30 minutes, but is absent right now");
   });
 
   test("whatever the rhythm, a problem causes at most three messages in any hour, and the last one is true", async () => {
@@ -275,7 +276,7 @@ describe("channels that fail", () => {
     notifier.failureOf = () => undefined;
     await notifier.run(10 * MINUTE);
     const [failed, resolved] = ["job dump failed in run 1", "Resolved: job dump failed in run 1"];
-    const failing = "channel slack does not accept notifications";
+    const failing = "channel slack has delivery failures";
     expect(notifier.titles("slack")).toEqual([failed, resolved]);
     expect(notifier.titles("ntfy")).toEqual([failed, failing, resolved, `Resolved: ${failing}`]);
   });
@@ -308,6 +309,32 @@ describe("channels that fail", () => {
     await notifier.run(5 * MINUTE, jobFailed("dump"));
     await notifier.run(15 * MINUTE, jobFailed("dump"), serviceDown("web"));
     expect(notifier.titles()).toEqual(["service web does not run"]);
+  });
+
+  test("a message that some recipients got is not repeated, and does not make the channel a problem at once", async () => {
+    const notifier = new Notifier("email");
+    notifier.failureOf = () => ({ reason: "recipient 2 is refused", isPartial: true });
+    await notifier.run(10 * MINUTE, jobFailed("dump"));
+    expect(notifier.controller.messages()).toMatchObject([
+      { deliveries: [{ state: "delivered", attempts: 1, error: "recipient 2 is refused" }] },
+    ]);
+    expect(notifier.controller.channels()[0]?.state).not.toBe("failing");
+  });
+
+  test("many tests of a channel do not push a report out of the history", async () => {
+    const notifier = new Notifier("ntfy");
+    await notifier.run(MINUTE, jobFailed("dump"));
+    const [channel = expect.fail("no channel")] = clusterOf(notifier.model.state).notificationChannels ?? [];
+    for (let count = 0; count < 60; count++) await notifier.controller.test(channel);
+    expect(notifier.controller.messages().map(({ kind }) => kind)).toEqual(["test", "problem"]);
+  });
+
+  test("a channel that is down for long keeps only the 50 newest messages", async () => {
+    const notifier = new Notifier("ntfy");
+    notifier.failureOf = () => ({ reason: "status 500" });
+    for (let count = 0; count < 60; count++) await notifier.run(MINUTE, jobFailed(`dump${count}`));
+    expect(notifier.controller.messages()).toHaveLength(50);
+    expect(notifier.controller.messages()[0]?.title).toContain("dump59");
   });
 
   test("a removed channel gets no further attempts", async () => {
