@@ -237,7 +237,7 @@ export class VolumeBackupController extends Controller {
       minBytesForRetention: minBytes,
       refuseIfEmpty: run.isForced !== true && (existingBytes ?? lastBackup?.bytes ?? 0) > 0,
     });
-    const summary = `${formatMebibytes(outcome.addedBytes)} of ${formatMebibytes(outcome.bytes)} were new`;
+    const summary = describeNewData(outcome);
     const description = [summary, ...outcome.notes].join("; ");
     const usedSettings = repositoryAccess(repositoryText, volume);
     const finished = { id: volume.id, runId: run.id, nowMs: clock.nowMs() };
@@ -335,6 +335,10 @@ function failedBackupsOf(state: State, name: string): FailedBackups {
   };
 }
 
-function formatMebibytes(bytes: number): string {
-  return `${(bytes / 1_048_576).toFixed(1)} MiB`;
+/** The unit depends on the backup's size, so that a small backup does not look empty. */
+function describeNewData({ addedBytes, bytes }: { readonly addedBytes: number; readonly bytes: number }): string {
+  const [unitBytes, unit] = bytes >= 1_048_576 ? [1_048_576, "MiB"] : bytes >= 1_024 ? [1_024, "KiB"] : [1, "B"];
+  const format = (amount: number): string => `${(amount / unitBytes).toFixed(unitBytes === 1 ? 0 : 1)} ${unit}`;
+  // restic's own metadata counts as added, and can exceed a small volume.
+  return `${format(Math.min(addedBytes, bytes))} of ${format(bytes)} were new`;
 }

@@ -64,7 +64,11 @@ export function createToken(request: TokenRequest): Command<UserToken> {
     };
     changeSet.create("userToken", record);
     changeSet.event(
-      tokenEvent("token.created", record, `for a ${role}${stack === undefined ? "" : ` of stack ${stack}`}`),
+      tokenEvent(
+        "token.created",
+        record,
+        `for ${role === "admin" ? "an" : "a"} ${role}${stack === undefined ? "" : ` of stack ${stack}`}`,
+      ),
     );
     // `index` is a record's version number, which starts at 1.
     return changeSet.finish({ ...record, index: 1 });
