@@ -243,6 +243,7 @@ function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonl
       conditions,
       statusMessage(contact, status?.networkError, world.shuttingDown?.has(node.id) === true),
     ),
+    ...optionalField("fault", faultOf(world, node, routesStale)),
     ...optionalField("conditions", conditions.length === 0 ? undefined : conditions),
     ...optionalField("engineTrouble", engineError),
     ...(contact.needsUpgrade ? { needsUpgrade: true as const } : {}),
@@ -304,6 +305,12 @@ function withGenericResources(detected: ResourceAmounts, configured: Node["gener
 function genericResourceIds(configured: Node["generic"] = {}): NodeView["genericIds"] {
   const withIds = Object.entries(configured).filter(([, countOrIds]) => typeof countOrIds !== "number");
   return withIds.length === 0 ? undefined : (Object.fromEntries(withIds) as NonNullable<NodeView["genericIds"]>);
+}
+
+function faultOf({ state, presence, shuttingDown }: World, { id }: Node, routesStale: boolean): NodeView["fault"] {
+  if (shuttingDown?.has(id) === true) return "shutting_down";
+  const hasNetworkFault = routesStale || state.nodeStatus.get(id)?.networkError !== undefined;
+  return hasNetworkFault && presence.get(id) === "ready" ? "network" : undefined;
 }
 
 function statusMessage(

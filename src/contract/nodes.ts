@@ -32,6 +32,8 @@ const nodeSchema = z
      * Otherwise: an engine or network problem.
      */
     message: text,
+    /** Set if `message` says that the host shuts down, or that the node's network or routes have a fault. */
+    fault: optional(z.enum(["shutting_down", "network"])),
     /**
      * The error of the node's container engine, with a hint. Absent while the engine responds, and while the node is
      * disconnected.

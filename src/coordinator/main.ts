@@ -10,6 +10,7 @@ import { clusterViews } from "../api/status.ts";
 import { seal, unseal } from "../auth/seal.ts";
 import { createSecretSealer } from "../auth/secret-values.ts";
 import { createVerifier } from "../auth/verifier.ts";
+import type { ClusterProblem } from "../contract/status.ts";
 import { findIgnoredSettings } from "../core/commands/checks/ignored-settings.ts";
 import { clusterOf } from "../core/facts/nodes.ts";
 import { describeRecoveryKey } from "../core/model/state-backup.ts";
@@ -54,6 +55,7 @@ import { createRecovery } from "./state-backups/recovery.ts";
 import { AuditLogController } from "./audit-log-controller.ts";
 import { readLegacyAgentState } from "./restore/legacy-agent.ts";
 import { createRestorer } from "./restore/restorer.ts";
+import { ProblemLogController } from "./problem-log-controller.ts";
 import { StorageController } from "./storage-controller.ts";
 import { createHistoryFile } from "./usage/history-file.ts";
 import { UsageController } from "./usage/usage-controller.ts";
@@ -318,11 +320,11 @@ function assemble(input: AssembleInput) {
     fetchCounters: (node) => hostOperations.calls.usage(node),
     file: createHistoryFile(options.dataDir),
   });
-  const { storage, notifications } = createMonitoring(input, context, () => backend);
+  const { storage, notifications, problemLog } = createMonitoring(input, context, () => backend);
   const dashboard = new DashboardTunnelController(context, { agents: hostOperations.calls, server: input.dashboard });
-  const hostControllers = [dashboard, ...hostOperations.controllers];
+  const hostControllers = [dashboard, ...hostOperations.controllers, recovery.controller];
   const runner = new ControllerRunner(
-    [...controllers, auditLog, usage, storage, certificates, ...hostControllers, recovery.controller, notifications],
+    [...controllers, auditLog, usage, storage, certificates, ...hostControllers, problemLog, notifications],
     adapters.log,
   );
   const backend: Backend = createBackend({
@@ -358,18 +360,19 @@ function createMonitoring(input: AssembleInput, context: ControllerContext, back
     measureDisk,
     queue,
   });
+  const problems = (): readonly ClusterProblem[] => findProblems(clusterViews({ backend: backendOf() }), clock.nowMs());
   const notifications = new NotificationController(context, {
     store,
     settings,
     epoch: epoch.epoch,
     random,
-    problems: () => findProblems(clusterViews({ backend: backendOf() }), clock.nowMs()),
+    problems,
     controllers: () => backendOf().controllers(),
     hostName: hostname(),
     canCommit: () => queue.writeError === undefined,
     send: createSender((sealed) => unseal(secretKey, sealed), clock),
   });
-  return { storage, notifications };
+  return { storage, notifications, problemLog: new ProblemLogController(context, { store, problems }) };
 }
 
 /** Prints a new recovery key only on a terminal, because logs are stored and read by others. */

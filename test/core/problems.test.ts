@@ -77,6 +77,13 @@ test.each([
   expect(problems.map(({ severity, kind }) => `${severity} ${kind}`)).toEqual(expected);
 });
 
+test.each([
+  ["network", "cannot apply its network settings"],
+  ["shutting_down", "is shutting down"],
+] as const)("the summary for a connected node with the fault %s is '%s'", (fault, summary) => {
+  expect(problemsIn({ nodes: [nodeView("n1", { message: "details", fault })] })).toMatchObject([{ summary }]);
+});
+
 test("when a node refuses the coordinator, the reported problem warns that the node's published ports may fail or serve old versions", () => {
   const [problem] = problemsIn({ nodes: [nodeView("n1", { presence: "lost", refusal: "it followed another one" })] });
   expect(problem?.remedy).toContain("published ports may fail or serve old versions");

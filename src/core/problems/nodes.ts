@@ -14,6 +14,12 @@ export type CoordinatorFacts = {
   readonly coordinatorPauseOf: (nodeId: string) => CoordinatorPause | undefined;
 };
 
+const DEGRADED_SUMMARIES = {
+  shutting_down: "is shutting down",
+  network: "cannot apply its network settings",
+  other: "cannot be sent all of its tasks or routes",
+} as const;
+
 const PROBLEM_BY_CONDITION = {
   disk: { kind: "node_disk_low", severity: "error", summary: "has a full or nearly full disk" },
   memory: { kind: "node_memory_low", severity: "warning", summary: "is low on memory" },
@@ -174,15 +180,18 @@ function messageWithoutConditions({ message, conditions = [] }: NodeView): strin
 }
 
 function degradedProblem(node: NodeView): ProblemDetails | undefined {
-  const { name, presence } = node;
+  const { name, presence, fault } = node;
   const message = messageWithoutConditions(node);
   if (presence !== "ready" || message === "") return undefined;
   return {
     kind: "node_degraded",
     severity: "warning",
-    summary: "has a problem",
+    summary: DEGRADED_SUMMARIES[fault ?? "other"],
     reason: message,
-    remedy: `Remove the cause on the host. davit node check ${name} tests its network.`,
+    remedy:
+      fault === "shutting_down"
+        ? "If the host does not come back by itself, start it."
+        : `Remove the cause on the host. davit node check ${name} tests its network.`,
   };
 }
 

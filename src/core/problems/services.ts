@@ -111,7 +111,8 @@ function summaryOf({ healthy, desired, asleep, problem }: ServiceView): string {
   if (problem?.isCrashLoop === true && problem.cause === "health_check") return "keeps failing its health check";
   // The containers of a lost node may still run.
   if (healthy === 0) return problem?.cause === "node_lost" ? "has no task on a reachable node" : "does not run";
-  return healthy < desired ? `has only ${healthy} of ${desired} healthy tasks` : "has a problem";
+  if (healthy < desired) return `has only ${healthy} of ${desired} healthy tasks`;
+  return problem?.cause === "not_listening" ? "cannot be reached on a port" : "has a task that does not work";
 }
 
 function failedUpdateSummaryOf(service: ServiceView): string {

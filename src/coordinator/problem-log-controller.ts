@@ -1,0 +1,42 @@
+// Writes an event when a problem starts and when it ends. It polls, because many problems start or end without a
+// commit. After a restart, the stored events tell it which problems are open.
+
+import type { ClusterProblem } from "../contract/status.ts";
+import { DiskFullError } from "../core/model/errors.ts";
+import { applyProblemEvents, type OpenProblems, problemEvents } from "../core/problems/problem-events.ts";
+import type { Store } from "../ports/store.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "./controllers/controller.ts";
+
+const CHECK_INTERVAL_MS = 10_000;
+/** Right after a start of the coordinator, all nodes look silent. */
+const FIRST_CHECK_AFTER_MS = 20_000;
+
+type ProblemLogInput = {
+  readonly store: Pick<Store, "events">;
+  readonly problems: () => readonly ClusterProblem[];
+};
+
+export class ProblemLogController extends Controller {
+  readonly #input: ProblemLogInput;
+  #open: OpenProblems | undefined;
+
+  constructor(context: ControllerContext, input: ProblemLogInput) {
+    super(context, { name: "problem-log", firstRunAfterMs: FIRST_CHECK_AFTER_MS, retryMs: CHECK_INTERVAL_MS });
+    this.#input = input;
+  }
+
+  protected override async reconcile(): Promise<NextRunMs> {
+    const { store, problems } = this.#input;
+    this.#open ??= applyProblemEvents(new Map(), (await store.events(0, Number.MAX_SAFE_INTEGER)).events);
+    const events = problemEvents(this.#open, problems());
+    if (events.length === 0) return CHECK_INTERVAL_MS;
+    try {
+      await this.context.queue.commit(() => ({ changes: [], events, result: undefined }));
+      this.#open = applyProblemEvents(this.#open, events);
+    } catch (error) {
+      // A full disk is a problem of its own. The next check tries again.
+      if (!(error instanceof DiskFullError)) throw error;
+    }
+    return CHECK_INTERVAL_MS;
+  }
+}

@@ -1,0 +1,42 @@
+// Turns the start and end of problems into events, so that a problem of the night can still be read in the morning.
+// The subject of such an event is the problem: it has the problem's ID, and the name of the problem's own subject. Pure.
+
+import type { ClusterProblem } from "../../contract/status.ts";
+import type { EventDraft } from "../model/records.ts";
+
+/** The event `problem.started` of each problem that has not ended, by the problem's ID. */
+export type OpenProblems = ReadonlyMap<string, EventDraft>;
+
+/** Returns the open problems after these events, which must be sorted oldest first. */
+export function applyProblemEvents(before: OpenProblems, events: readonly EventDraft[]): OpenProblems {
+  const open = new Map(before);
+  for (const event of events) {
+    if (event.type === "problem.started") open.set(event.subject.id, event);
+    else if (event.type === "problem.ended") open.delete(event.subject.id);
+  }
+  return open;
+}
+
+export function problemEvents(open: OpenProblems, problems: readonly ClusterProblem[]): readonly EventDraft[] {
+  const currentIds = new Set(problems.map(({ id }) => id));
+  // The other problems of a node that is down are unknown, so they have not ended.
+  const downNodeIds = problems.flatMap(({ kind, subject }) => (kind === "node_down" ? [subject.id] : []));
+  const ended = [...open.values()].filter(
+    ({ subject, data }) => !currentIds.has(subject.id) && !downNodeIds.includes(String(data?.["subjectId"])),
+  );
+  return [...ended.map(endEvent), ...problems.filter(({ id }) => !open.has(id)).map(startEvent)];
+}
+
+function startEvent({ id, kind, severity, subject, summary, reason }: ClusterProblem): EventDraft {
+  const title = `${subject.kind} ${subject.name} ${summary}`;
+  return {
+    type: "problem.started",
+    subject: { kind: "problem", id, name: subject.name },
+    message: reason === "" ? title : `${title}: ${reason}`,
+    data: { kind, severity, subjectId: subject.id, title },
+  };
+}
+
+function endEvent(start: EventDraft): EventDraft {
+  return { ...start, type: "problem.ended", message: `resolved: ${start.data?.["title"]}` };
+}
