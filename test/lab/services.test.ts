@@ -130,6 +130,14 @@ describe("everyday changes", () => {
     await shop.remove();
     const logs = await cluster.coordinator.must(["logs", "-p", "night", "--since", "1h", "--grep", "^1$"]);
     expect([...logs.matchAll(/attempt (\d)\) \| 1$/gm)].map(([, attempt]) => attempt)).toEqual(["1", "2", "3"]);
+    await cluster.coordinator.must(["log-retention", "--max-age", "0"]);
+    try {
+      await waitUntil("the nodes have deleted the logs", 30_000, async () => {
+        return (await cluster.coordinator.cli(["logs", "-p", "night"])).stderr.includes("is not deployed");
+      });
+    } finally {
+      await cluster.coordinator.must(["log-retention", "--max-age", "7d"]);
+    }
   });
 
   test("`service logs` shows all replicas, and `service exec` passes on stdin, output and the exit code", async () => {

@@ -301,6 +301,8 @@ export class NodeTaskIndex {
         case "volumePin":
           if (change.op === "put") for (const id of change.record.nodeIds) affectedNodes.add(id);
           break;
+        // Every node's assignments contain the cluster's limits on logs.
+        case "cluster":
         case "registryLogin":
         case "issuerKey":
           for (const id of state.node.keys()) affectedNodes.add(asId(id));

@@ -1,6 +1,6 @@
 // Defines the command that changes how long and how much the nodes keep of the logs of removed containers. Pure.
 
-import { invariant } from "../model/invariant.ts";
+import { clusterOf } from "../facts/nodes.ts";
 import { DEFAULT_LOG_RETENTION, keepsLogs, type LogRetention } from "../model/log-retention.ts";
 import type { State } from "../model/world.ts";
 import { describeSize } from "../protocol/sizes.ts";
@@ -8,15 +8,13 @@ import { ChangeSet } from "./change-set.ts";
 import type { Command } from "./command.ts";
 
 export function logRetentionOf(state: State): LogRetention {
-  const [cluster] = state.cluster.values();
-  return cluster?.logRetention ?? DEFAULT_LOG_RETENTION;
+  return clusterOf(state).logRetention ?? DEFAULT_LOG_RETENTION;
 }
 
 /** Changes the given limits and keeps the others. */
 export function setLogRetention(limits: Partial<LogRetention>): Command<LogRetention> {
   return (state) => {
-    const [cluster] = state.cluster.values();
-    invariant(cluster !== undefined, "the cluster record is missing");
+    const cluster = clusterOf(state);
     const before = logRetentionOf(state);
     const logRetention = { ...before, ...limits };
     const changeSet = new ChangeSet();
