@@ -71,6 +71,14 @@ describe("earlier attempts and versions", () => {
     ]);
   });
 
+  test("a filter that leaves no lines is named on standard error", async () => {
+    const { stdout, stderr } = await (await cluster()).davit("logs --grep x --since 2999-01-01");
+    expect([stdout, stderr]).toEqual([
+      "",
+      "davit: no lines match 'x' since 2999-01-01T00:00:00.000Z, which is in the future\n",
+    ]);
+  });
+
   test("without flags, the current and the previous attempt are shown", async () => {
     const { texts } = await cluster();
     expect(await texts("logs")).toEqual(["start 2", "FATAL cause-2", "start 3"]);

@@ -4,6 +4,7 @@ import type { LogQuery } from "../../client/types.ts";
 import { compilePattern, toLogTime } from "../../core/logs/line-filter.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { durationMs } from "../../core/model/duration.ts";
+import { localTimeMs } from "../times.ts";
 
 export type LogFlags = {
   readonly follow: boolean;
@@ -34,7 +35,10 @@ export const ACCESS_LOG_FLAGS = {
     brief: "show only the last N lines of each task; 'all' shows every line",
     placeholder: "N",
   },
-  since: textFlag("TIME", "show only lines since this time, such as 10m (ten minutes ago) or 2026-01-31T12:00:00Z"),
+  since: textFlag(
+    "TIME",
+    "show only lines since this time, such as 10m (ten minutes ago), 03:00, yesterday or 2026-01-31T12:00:00Z",
+  ),
   timestamps: { kind: "boolean", brief: "show the time of each line", default: false },
   noColor: { kind: "boolean", brief: "do not colour the names of tasks", default: false },
   noLogPrefix: { kind: "boolean", brief: "do not show the names of tasks", default: false },
@@ -73,11 +77,13 @@ export function readsHistory({ all, since, until, grep, task, attempt }: LogFlag
 export function toLogQuery(flags: LogFlags, nowMs: number): LogQuery {
   const { follow, tail, since, until, grep, ignoreCase, all, task, attempt } = flags;
   if (grep !== undefined) compilePattern(grep);
+  const sinceTime = since === undefined ? undefined : parseTime(since, nowMs);
+  const sinceMs = sinceTime === undefined ? undefined : Date.parse(sinceTime);
   return {
     follow,
     ...(tail !== undefined && tail !== Infinity && { tail }),
-    ...(since !== undefined && { since: parseTime(since, nowMs) }),
-    ...(until !== undefined && { until: parseTime(until, nowMs) }),
+    ...(sinceTime !== undefined && { since: sinceTime }),
+    ...(until !== undefined && { until: parseTime(until, nowMs, sinceMs) }),
     ...(grep !== undefined && { grep }),
     ...(ignoreCase === true && { ignoreCase }),
     ...(all === true && { all }),
@@ -98,13 +104,17 @@ function parseAttempt(text: string): number {
   return Number(text);
 }
 
-/** Converts a timestamp, or a duration such as "10m" for 10 minutes ago, to an ISO timestamp. */
-function parseTime(text: string, nowMs: number): string {
+/** Converts a timestamp, a time of day, or a duration such as "10m" for 10 minutes ago, to an ISO timestamp. */
+function parseTime(text: string, nowMs: number, afterMs?: number): string {
   const agoMs = durationMs(text);
   // Date.parse would read a bare number, such as a duration without its unit, as a month or a year.
-  const atMs = agoMs === undefined ? (/^\d{1,3}$/.test(text) ? NaN : Date.parse(text)) : Math.max(0, nowMs - agoMs);
+  const dateMs = /^\d{1,3}$/.test(text) ? NaN : Date.parse(text);
+  const atMs = agoMs === undefined ? (localTimeMs(text, nowMs, afterMs) ?? dateMs) : Math.max(0, nowMs - agoMs);
   if (Number.isNaN(atMs))
-    throw new DavitError("invalid_input", `'${text}' is not a time: write 2026-01-31T12:00:00Z, or 10m`);
+    throw new DavitError(
+      "invalid_input",
+      `'${text}' is not a time: write 10m, 03:00, yesterday or 2026-01-31T12:00:00Z`,
+    );
   // A time that --timestamps has printed keeps its nanoseconds.
   return /\.\d{9}Z$/.test(text) ? toLogTime(text) : new Date(atMs).toISOString();
 }

@@ -31,13 +31,29 @@ export async function printLogs(
   const abort = new AbortController();
   const removeInterruptListener = context.onInterrupt(() => abort.abort());
   try {
-    for await (const message of await openStream(client, query, abort.signal))
+    let hasLines = false;
+    for await (const message of await openStream(client, query, abort.signal)) {
+      hasLines ||= message.kind === "line";
       printLogMessage(context, message, flags, origin);
+    }
+    const filter = describeFilter(query, context.nowMs());
+    if (!hasLines && filter !== "" && query.tail !== 0 && !query.follow)
+      printInfo(context, `davit: no lines ${filter}`);
   } catch (error) {
     if (!abort.signal.aborted) throw error;
   } finally {
     removeInterruptListener();
   }
+}
+
+/** Shows how the times were understood, so that users can tell a wrong time from a quiet service. */
+function describeFilter({ grep, since, until }: LogQuery, nowMs: number): string {
+  const parts = [
+    grep === undefined ? "" : `match '${grep}'`,
+    since === undefined ? "" : `since ${since}${Date.parse(since) > nowMs ? ", which is in the future" : ""}`,
+    until === undefined ? "" : `before ${until}`,
+  ];
+  return parts.filter((part) => part !== "").join(" ");
 }
 
 function printLogMessage(context: CliContext, message: LogMessage, flags: LogFlags, origin: LogOrigin): void {

@@ -18,6 +18,7 @@ import {
 import { toSafeJson, toSingleLine } from "../render/sanitize.ts";
 import { renderTable } from "../render/table.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
+import { localTimeMs } from "../times.ts";
 
 /**
  * `davit up` is defined here only for the help text. For this command, the binary starts the coordinator before the
@@ -164,7 +165,10 @@ function logsHint({ type, subject, data = {} }: EventView): string {
  * Parses an event number, a duration or a time. A duration stays as it is, so that it counts by the coordinator's
  * clock. A time without a zone is local time.
  */
-function parseEventStart(text: string): string {
+function parseEventStart(this: CliContext, text: string): string {
+  // A time of day depends on this machine's time zone. The coordinator reads all other forms.
+  const localMs = localTimeMs(text, this.nowMs());
+  if (localMs !== undefined) return new Date(localMs).toISOString();
   if (/^\d{1,15}$/.test(text) || durationMs(text) !== undefined) return text;
   // Date.parse reads a date alone as UTC, and guesses a date for almost any other text.
   const atMs = /^\d{4}-\d\d-\d\d/.test(text) ? Date.parse(text.length === 10 ? `${text}T00:00` : text) : Number.NaN;
