@@ -14,6 +14,8 @@ export async function startChromium(testAddress = "127.0.0.1"): Promise<Browser>
     args: [
       "--disable-gpu",
       "--disable-quic",
+      // Chromium ends HTTP/2 connections whenever a network interface changes, as it does when a lab host starts.
+      "--disable-http2",
       "--no-proxy-server",
       `--host-resolver-rules=MAP *.test ${testAddress}, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1`,
     ],
@@ -35,7 +37,12 @@ export async function visit(browser: Browser, link: string): Promise<Visit> {
   context.on("console", (message) => /Content Security|Trusted/.test(message.text()) && faults.push(message.text()));
   context.on("request", (request) => request.url().startsWith(new URL(link).origin) || faults.push(request.url()));
   const page = await context.newPage();
-  await page.goto(link);
+  // A changing network interface also aborts connections that are being opened.
+  await page
+    .goto(link)
+    .catch((error: unknown) =>
+      String(error).includes("ERR_NETWORK_CHANGED") ? page.goto(link) : Promise.reject(error),
+    );
   return { page, faults };
 }
 

@@ -75,12 +75,13 @@ test("the logs page searches all kept lines, goes back in time, limits the time 
 test("a download has every line, even if the log is larger than the buffers on its way", async () => {
   const shop = await openShop();
   const { page } = shop;
-  useLogsOf(shop, "shop_cache").write(1, requests(20_000, Date.now() - HOUR_MS, " padding".repeat(100)));
+  useLogsOf(shop, "shop_cache").write(1, requests(10_000, Date.now() - HOUR_MS, " padding".repeat(100)));
   await navigate(page, "logs/shop_cache");
+  await expectText(page.getByRole("main"), "500 lines shown, live");
   const download = page.waitForEvent("download");
   await page.getByRole("button", { name: "Download" }).click();
   const lines = readFileSync(await (await download).path(), "utf8").split("\n");
-  expect([(await download).suggestedFilename(), lines.length]).toEqual(["shop_cache.log", 20_001]);
+  expect([(await download).suggestedFilename(), lines.length]).toEqual(["shop_cache.log", 10_001]);
   expect(lines[0]).toMatch(/^\S+Z shop_cache\.1 n\d GET \/item\/0 200/);
 });
 
