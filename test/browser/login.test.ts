@@ -31,7 +31,7 @@ test("a colleague logs in by invitation or token, stays logged in over a restart
 
   await page.goto(link);
   await logIn.click();
-  await expectText(main, "An invitation works only once");
+  await expectText(main, "this link was already used");
   await expectUsableAtAllSizes(page, "invitation");
   await page.getByRole("link", { name: "Go to the dashboard" }).click();
   await page.getByRole("button", { name: "Log out" }).click();

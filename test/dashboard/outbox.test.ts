@@ -3,6 +3,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { Outbox } from "../../src/dashboard/outbox.ts";
+import { settle } from "../fakes/fake-clock.ts";
 
 test("the dashboard's send queue delivers each item in order or counts it as skipped, and sends at most one size-limited batch per request", () => {
   const large = "x".repeat(1_500_000);
@@ -23,4 +24,26 @@ test("the dashboard's send queue delivers each item in order or counts it as ski
     expect(next).toBe(pushed);
   });
   fc.assert(property, { numRuns: 20 });
+});
+
+test("a sender that waits for room loses no item, and is released when the page cancels", async () => {
+  let [receivedCount, pushedCount] = [0, 0];
+  const outbox = new Outbox((items, skipped) => {
+    expect(skipped).toBe(0);
+    receivedCount += items.length;
+  });
+  const sending = (async () => {
+    while (pushedCount < 20) {
+      outbox.push("x".repeat(1_500_000));
+      pushedCount += 1;
+      await outbox.waitForRoom();
+    }
+  })();
+  await settle();
+  expect([pushedCount, receivedCount]).toEqual([3, 1]);
+  outbox.flush();
+  await settle();
+  expect([pushedCount, receivedCount]).toEqual([5, 3]);
+  outbox.stopWaiting();
+  await sending;
 });

@@ -67,6 +67,10 @@ test("in the dashboard a user deploys, fixes a service, reads logs, uses a shell
   await submitDialog(problem, "Change environment", { "Name 1": "SMTP", "Value 1": "mail" });
   await expectText(main, /no problems.*shop_mailhealthy.*shop_webhealthy/);
 
+  await navigate(page, "events");
+  await page.getByRole("link", { name: "Last lines of shop_mail.1, attempt 1", exact: true }).last().click();
+  await expectText(page.getByRole("log"), "<b>SMTP</b> is not set");
+
   await navigate(page, "services/shop_web/logs");
   for (const slot of [1, 2]) await expectText(page.getByRole("log"), new RegExp(`shop_web.${slot} n\\d web v1 ready`));
   await submitDialog(main, "Change image", { Image: `${lab.registry}/web:v2` });
@@ -76,12 +80,16 @@ test("in the dashboard a user deploys, fixes a service, reads logs, uses a shell
 
   await navigate(page, "services/shop_web");
   await expectText(main, /Memorypeak [1-9]/);
+  await navigate(page, "services/shop_web/logs");
+  await page.getByLabel("Search the logs").fill("READY");
+  await expectText(main, "4 lines, live");
   await cluster.coordinator.stop();
   await expectText(page.getByRole("alert"), "last known state");
   await cluster.coordinator.start();
   await expectText(page.getByRole("banner"), "live");
   await submitDialog(main, "Roll back");
   await expectText(main, /Version1.*Last update/);
+  await expectText(main, "6 lines, live");
   await expectVersionInShell("v1");
 
   const serial = (): Promise<string> => serialOf(lab.ip("n1"), "dashboard.test");

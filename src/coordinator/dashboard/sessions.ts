@@ -15,8 +15,8 @@ import type { Signer, Verifier } from "../../ports/signer.ts";
 
 /** The actor of all failed logins, so that they share one limit in the audit log. No token can have this name. */
 const ANONYMOUS = "(anonymous)";
-/** A token is a JWT, which contains dots. The secret of an invitation has none. */
-const isToken = (secret: string): boolean => secret.includes(".");
+/** The secret of an invitation is hexadecimal, and a token never is. */
+const isToken = (secret: string): boolean => !/^[0-9a-f]+$/.test(secret);
 
 export type DashboardSessionsInput = {
   readonly backend: Pick<Backend, "world" | "nowMs" | "mutate" | "auditRefusal">;
@@ -110,7 +110,7 @@ export class DashboardSessions {
 function invalidSecretError(secret: string): DavitError {
   const message = isToken(secret)
     ? "this token is wrong, has expired or was revoked"
-    : "this is neither a token nor a valid invitation. An invitation works only once, and expires";
+    : "this link was already used, has expired, or is incomplete";
   return new DavitError("unauthenticated", message, {
     hint: "ask an admin for a new link (davit dashboard invite NAME)",
   });
