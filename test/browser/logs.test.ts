@@ -129,6 +129,10 @@ test("following goes on after a restart of the coordinator and the return of a n
     presence.set(task.nodeId ?? expect.fail(), "lost");
   });
   await expectText(main, /are missing: the node is down.*item\/599/);
+  const secondTab = await page.context().newPage();
+  await secondTab.goto(page.url());
+  await expectText(secondTab.getByRole("log"), /Lines on n\d cannot be read now/);
+  await secondTab.close();
   presence.set(task.nodeId ?? expect.fail(), "ready");
   shop.backend.notifyChange();
   await expectText(main, "600 lines shown, live");

@@ -100,7 +100,7 @@ function LogView({ request, isLive }: { readonly request: LogRequest; readonly i
         tabIndex={0}
         onScroll={(event) => handleScroll(event.currentTarget)}
       >
-        {state.isLoaded && lines.length === 0 && describeEmptyLog(request, isLive)}
+        {state.isLoaded && lines.length === 0 && describeEmptyLog(request, state.notes, isLive)}
         {lines.map(viewOf)}
       </div>
     </>
@@ -114,7 +114,14 @@ function describeState(state: LogState, hasEarlier: boolean, isFollowing: boolea
   return `${count}, ${isFollowing && state.failure === undefined ? "live" : "stopped"}`;
 }
 
-function describeEmptyLog({ query: { grep, since, until } }: LogRequest, isLive: boolean): string {
+function describeEmptyLog(
+  { query: { grep, since, until } }: LogRequest,
+  notes: readonly LogNote[],
+  isLive: boolean,
+): string {
+  const missingNodes = [...new Set(notes.flatMap(({ node }) => node ?? []))];
+  if (missingNodes.length > 0)
+    return `No lines to show. Lines on ${missingNodes.join(", ")} cannot be read now: see above.`;
   const isFiltered = (grep ?? since ?? until) !== undefined;
   return `${isFiltered ? "No line matches." : "No output is kept."}${isLive ? " New lines appear here." : ""}`;
 }
