@@ -36,6 +36,8 @@ const CHECK_INTERVAL_MS = 5_000;
 const MAX_CHECK_GAP_MS = 3 * CHECK_INTERVAL_MS;
 /** How often the state is saved while only the timers of problems advance. A crash delays a message by this much. */
 const SAVE_INTERVAL_MS = 30_000;
+/** A crash loop becomes a problem up to this long after its first crash. */
+const LOG_LOOKBACK_MS = 1_800_000;
 /** How long a message waits for the store before it is sent unsaved. */
 const SAVE_TIMEOUT_MS = 5_000;
 
@@ -133,6 +135,7 @@ export class NotificationController extends Controller implements NotificationBa
       drainedNodeIds: new Set(drainedNodes.map(({ id }) => id)),
       nowMs,
       now: this.#wallTime(),
+      logsSince: new Date(clock.nowMs() - LOG_LOOKBACK_MS).toISOString(),
     };
     this.#state = planNotifications(this.#state, observation, channels, () => this.#newEnvelope());
   }

@@ -137,6 +137,7 @@ function afterReport(entry: TrackedProblem, kind: ReportKind, nowMs: number): Tr
     ...entry,
     reported: {
       atMs: nowMs,
+      summary: problem.summary,
       severity: reported?.severity === "error" ? "error" : problem.severity,
       isFlapping: kind === "flapping" || (kind === "changed" && reported?.isFlapping === true),
       causeNodeId: problem.causedByNode?.id,

@@ -2,6 +2,7 @@
 // words. What does not fit is counted at the end. Pure.
 
 import type { NotificationView } from "../../contract/notifications.ts";
+import type { FailureCause } from "../../contract/services.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { Report } from "./due-reports.ts";
 import type { TrackedProblem } from "./tracked-problems.ts";
@@ -13,7 +14,7 @@ import type { TrackedProblem } from "./tracked-problems.ts";
 const MAX_MESSAGE_BYTES = 1_900;
 const MAX_HEADLINE_BYTES = 160;
 /** The limit for a reason or a remedy. One report with both, and with its consequences, must fit into a message. */
-const MAX_DETAIL_BYTES = 480;
+const MAX_DETAIL_BYTES = 440;
 const MAX_CONSEQUENCES_BYTES = 1_000;
 /** Room for the line that counts what was left out. */
 const OMISSION_BYTES = 60;
@@ -21,6 +22,15 @@ const OMISSION_BYTES = 60;
 const MAX_PROBLEM_LIST_BYTES = 14_000;
 
 const PREFIX_BY_KIND = { new: "", flapping: "Flapping: ", changed: "", reminder: "Reminder: ", resolved: "Resolved: " };
+
+const CAUSES_WITH_OUTPUT: ReadonlySet<FailureCause> = new Set([
+  "exit",
+  "ended",
+  "health_check",
+  "not_listening",
+  "slow_start",
+  "update_paused",
+]);
 
 /** A problem as programs get it in the body of a webhook. */
 type ProblemUpdate = Pick<ClusterProblem, "id" | "kind" | "severity" | "subject" | "summary" | "reason" | "remedy"> & {
@@ -93,15 +103,20 @@ function composeText(reports: readonly Report[], maxBytes: number): string {
 function describeReport(report: Report, maxBytes: number): string {
   const { kind, entry, consequences } = report;
   const { reason, remedy } = entry.problem;
-  const began = `${entry.startedAt.slice(0, "2026-01-31T00:00".length).replace("T", " ")} UTC`;
+  const began = formatTime(entry.startedAt);
   const lines =
     kind === "resolved"
-      ? [reportHeadline(report), `This problem has ended. It began at ${began}.`]
+      ? [
+          reportHeadline(report),
+          `This is over. It lasted from ${began} to ${formatTime(entry.endedAt ?? entry.startedAt)}.`,
+          ...logsHint(entry),
+        ]
       : [
           reportHeadline(report),
           `Since: ${began}`,
           ...(reason === "" ? [] : [`Reason: ${oneLine(reason, MAX_DETAIL_BYTES)}`]),
           `Remedy: ${oneLine(remedy, MAX_DETAIL_BYTES)}`,
+          ...logsHint(entry),
           ...(kind === "flapping" ? [flappingNote(entry)] : []),
         ];
   if (consequences.length === 0) return lines.join("\n");
@@ -116,6 +131,24 @@ function describeReport(report: Report, maxBytes: number): string {
   return [...lines, ...listed, ...(omitted === 0 ? [] : [`- and ${omitted} more`])].join("\n");
 }
 
+function formatTime(time: string): string {
+  return `${time.slice(0, "2026-01-31T00:00".length).replace("T", " ")} UTC`;
+}
+
+/** Names a command that still shows the output of a failed container hours later. */
+function logsHint({ problem, logsSince }: TrackedProblem): readonly string[] {
+  const hasOutput =
+    problem.kind === "service_rolled_back" ||
+    (problem.kind === "service_degraded" && CAUSES_WITH_OUTPUT.has(problem.cause));
+  if (!hasOutput || logsSince === undefined) return [];
+  return [
+    oneLine(
+      `Logs: davit service logs --since ${logsSince.replace(/\.\d+Z$/, "Z")} ${problem.subject.name}`,
+      MAX_HEADLINE_BYTES,
+    ),
+  ];
+}
+
 function flappingNote({ isPresent, occurrences, recentReportsMs }: TrackedProblem): string {
   const count = occurrences.length + Number(isPresent);
   const history =
@@ -124,7 +157,8 @@ function flappingNote({ isPresent, occurrences, recentReportsMs }: TrackedProble
 }
 
 function reportHeadline({ kind, entry }: Report): string {
-  return `${PREFIX_BY_KIND[kind]}${headline(entry.problem)}`;
+  const { summary } = (kind === "resolved" ? entry.reported : undefined) ?? entry.problem;
+  return `${PREFIX_BY_KIND[kind]}${headline({ ...entry.problem, summary })}`;
 }
 
 function headline({ subject, summary }: ClusterProblem): string {

@@ -21,6 +21,10 @@ export type TrackedProblem = {
   readonly sinceMs: number;
   /** The wall-clock time at which the problem began, for the text of messages. */
   readonly startedAt: string;
+  /** The wall-clock time from which logs may show the cause. */
+  readonly logsSince?: string | undefined;
+  /** The wall-clock time at which the problem last ended. */
+  readonly endedAt?: string;
   /** Since when its severity is `error`. */
   readonly errorSinceMs?: number | undefined;
   /** The recent occurrences that have ended. */
@@ -35,6 +39,8 @@ type Reported = {
   readonly atMs: number;
   /** The highest severity that was reported. */
   readonly severity: ClusterProblem["severity"];
+  /** The end of the problem is reported with the same words, even if its summary has changed since. */
+  readonly summary: string;
   readonly isFlapping: boolean;
   /** Set if the problem was reported as a consequence of this node's problem. */
   readonly causeNodeId?: string | undefined;
@@ -46,11 +52,13 @@ export type Observation = {
   readonly nowMs: number;
   /** The wall-clock time in ISO 8601. */
   readonly now: string;
+  /** The wall-clock time from which logs may show the cause of a problem that begins now. */
+  readonly logsSince: string;
 };
 
 /** Updates the entries with the current problems. Present problems come first, in the order of the observation. */
 export function trackProblems(tracked: readonly TrackedProblem[], observation: Observation): readonly TrackedProblem[] {
-  const { problems, drainedNodeIds, nowMs } = observation;
+  const { problems, drainedNodeIds, nowMs, now } = observation;
   const entries = new Map(tracked.map((entry) => [entry.problem.id, dropOldHistory(entry, nowMs)]));
   const presentIds = new Set(problems.map(({ id }) => id));
   const downNodeIds = problems.filter(({ kind }) => kind === "node_down").map(({ subject }) => subject.id);
@@ -60,8 +68,8 @@ export function trackProblems(tracked: readonly TrackedProblem[], observation: O
     // The problems of a node are hidden while it is down or drained, which does not mean that they have ended.
     .map((entry) =>
       entry.reported !== undefined && unobservedNodeIds.has(entry.problem.subject.id)
-        ? { ...entry, isPresent: false, sinceMs: nowMs }
-        : markAbsent(entry, nowMs),
+        ? { ...entry, isPresent: false, sinceMs: nowMs, endedAt: now }
+        : markAbsent(entry, observation),
     )
     .filter((entry) => entry.reported !== undefined || entry.occurrences.length + entry.recentReportsMs.length > 0);
   return [...problems.map((problem) => markPresent(entries.get(problem.id), problem, observation)), ...absent];
@@ -70,25 +78,25 @@ export function trackProblems(tracked: readonly TrackedProblem[], observation: O
 function markPresent(
   entry: TrackedProblem | undefined,
   problem: ClusterProblem,
-  { nowMs, now }: Observation,
+  { nowMs, now, logsSince }: Observation,
 ): TrackedProblem {
   const errorSinceMs = problem.severity === "error" ? (entry?.errorSinceMs ?? nowMs) : undefined;
-  const fresh = { problem, isPresent: true, sinceMs: nowMs, startedAt: now, errorSinceMs };
+  const fresh = { problem, isPresent: true, sinceMs: nowMs, startedAt: now, logsSince, errorSinceMs };
   if (entry === undefined) return { ...fresh, occurrences: [], recentReportsMs: [] };
   if (!entry.isPresent) {
     const isContinued = entry.reported !== undefined || entry.occurrences.length > 0;
-    return { ...entry, ...fresh, startedAt: isContinued ? entry.startedAt : now };
+    return { ...entry, ...fresh, ...(isContinued ? { startedAt: entry.startedAt, logsSince: entry.logsSince } : {}) };
   }
   const hasOutlastedCause = entry.problem.causedByNode !== undefined && problem.causedByNode === undefined;
   return { ...entry, problem, errorSinceMs, sinceMs: hasOutlastedCause ? nowMs : entry.sinceMs };
 }
 
-function markAbsent(entry: TrackedProblem, nowMs: number): TrackedProblem {
+function markAbsent(entry: TrackedProblem, { nowMs, now }: Observation): TrackedProblem {
   if (!entry.isPresent) return entry;
   // An occurrence that a node caused counts for the node only.
   const ended = entry.problem.causedByNode === undefined ? [{ endedMs: nowMs, durationMs: nowMs - entry.sinceMs }] : [];
   const occurrences = [...entry.occurrences, ...ended].slice(-MAX_OCCURRENCES);
-  return { ...entry, isPresent: false, sinceMs: nowMs, errorSinceMs: undefined, occurrences };
+  return { ...entry, isPresent: false, sinceMs: nowMs, endedAt: now, errorSinceMs: undefined, occurrences };
 }
 
 function dropOldHistory(entry: TrackedProblem, nowMs: number): TrackedProblem {

@@ -114,7 +114,7 @@ describe("problems and their end", () => {
     const notifier = new Notifier("ntfy");
     await notifier.run(80, serviceDown("web"));
     expect(notifier.delivered[0]?.message?.text).toBe(
-      "service web does not run\nSince: 2027-01-15 08:00 UTC\nReason: the reason\nRemedy: The remedy.",
+      "service web does not run\nSince: 2027-01-15 08:00 UTC\nReason: the reason\nRemedy: The remedy.\nLogs: davit service logs --since 2027-01-15T07:30:00Z web",
     );
     await notifier.run(25 * HOUR, serviceDown("web"));
     await notifier.run(85);
@@ -129,6 +129,15 @@ describe("problems and their end", () => {
     expect(notifier.titles()).toEqual(["job dump failed in run 1"]);
     for (let run = 2; run < 30; run++) await notifier.run(MINUTE, jobFailed("dump", run));
     expect(notifier.titles()).toHaveLength(1);
+  });
+
+  test("the end of a problem repeats the words of its report, and says when it began and ended", async () => {
+    const notifier = new Notifier("ntfy");
+    for (let run = 1; run <= 5; run++) await notifier.run(MINUTE, jobFailed("dump", run));
+    await notifier.run(2 * MINUTE);
+    expect(notifier.delivered[1]?.message?.text).toBe(
+      "Resolved: job dump failed in run 1\nThis is over. It lasted from 2027-01-15 08:00 UTC to 2027-01-15 08:05 UTC.",
+    );
   });
 
   test("the maintenance page is reported only after an hour", async () => {
