@@ -144,6 +144,9 @@ function healthAfter(previous: ChannelHealth | undefined, attempt: Attempt, isTe
     Math.min(failure.retryAfterMs ?? 0, MAX_RETRY_AFTER_MS),
   );
   const failures = isTest || failure.isPermanent === true ? Math.max(count, MIN_FAILURES) : count;
+  // The recipients who get the messages must not wait for one who does not.
+  if (failure.isPartial === true)
+    return { failures, nextAttemptMs: nowMs + MESSAGE_INTERVAL_MS, error: failure.reason, lastDeliveredAt: now };
   return { ...previous, failures, nextAttemptMs: nowMs + waitMs, error: failure.reason };
 }
 

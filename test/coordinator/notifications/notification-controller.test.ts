@@ -330,6 +330,15 @@ describe("channels that fail", () => {
     expect(notifier.controller.channels()[0]?.state).not.toBe("failing");
   });
 
+  test("a recipient who is always refused makes the channel a problem, but does not delay the others", async () => {
+    const notifier = new Notifier("email");
+    notifier.failureOf = () => ({ reason: "recipient 2 is refused", isPartial: true });
+    for (let count = 0; count < 10; count++) await notifier.run(MINUTE, jobFailed(`dump${count}`));
+    expect(notifier.controller.channels()).toMatchObject([
+      { state: "failing", pending: 0, lastDeliveredAt: expect.any(String) as string },
+    ]);
+  });
+
   test("many tests of a channel do not push a report out of the history", async () => {
     const notifier = new Notifier("ntfy");
     await notifier.run(MINUTE, jobFailed("dump"));
