@@ -87,7 +87,7 @@ function DeploymentPanel({ deployment: { createdAt, by, source, versions }, serv
           Change: (entry) => (
             <>
               {describeChange(entry)}
-              {!entry.stable && entry.outcome && <p class="dim">{entry.outcome.message}</p>}
+              {entry.version > 1 && !entry.stable && entry.outcome && <p class="dim">{entry.outcome.message}</p>}
             </>
           ),
         }}

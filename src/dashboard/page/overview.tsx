@@ -147,7 +147,8 @@ function ServiceSummary({ cluster, service }: { readonly cluster: Cluster; reado
       <span class="dim">
         {usage?.cpuCores !== undefined && `CPU ${percent(usage.cpuCores)} · `}
         {usage?.memoryBytes !== undefined && formatBytes(usage.memoryBytes)}
-        {usage?.requestsPerSecond !== undefined && ` · ${Number(usage.requestsPerSecond.toPrecision(2))} requests/s`}
+        {usage?.requestsPerSecond !== undefined &&
+          ` · ${Number(usage.requestsPerSecond.toPrecision(2))}\u00a0requests/s`}
       </span>
       {status[1] === "waiting" && <span>{service.waiting[0]}</span>}
       {completedAt !== undefined && nowMs() - Date.parse(completedAt) < RECENT_UPDATE_MS && (
