@@ -2,9 +2,11 @@
 // Pure.
 
 import type { ServiceExplainView } from "../contract/services.ts";
+import { specOf } from "../core/commands/versions.ts";
 import { taskName } from "../core/facts/tasks.ts";
-import type { Service } from "../core/model/records.ts";
+import type { Node, Service } from "../core/model/records.ts";
 import type { World } from "../core/model/world.ts";
+import { meetsConstraint, renderConstraint } from "../core/place/constraint.ts";
 import { explainService } from "../core/plan/explain.ts";
 import { optionalField } from "./view-helpers.ts";
 
@@ -37,9 +39,16 @@ export function explainView(world: World, nowMs: number, service: Service): Serv
       takes,
       reason,
       ...optionalField("missingLabel", missingLabel),
+      ...optionalField("unmetConstraint", unmetConstraintOf(world, service, node)),
       ...optionalField("rank", isGlobal ? undefined : rank),
       scores,
       tasks,
     })),
   };
+}
+
+function unmetConstraintOf({ state }: World, service: Service, node: Node): string | undefined {
+  const { constraints } = specOf(state, service).template.placement;
+  const unmet = constraints.find((constraint) => !meetsConstraint(constraint, node, state.nodeStatus.get(node.id)));
+  return unmet && renderConstraint(unmet);
 }

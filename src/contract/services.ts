@@ -80,6 +80,8 @@ const serviceExplainSchema = z
         reason: text,
         /** The label that the node lacks, if that is the reason. */
         missingLabel: optional(nodeLabelSchema),
+        /** A placement constraint that the node does not meet, even if `reason` names another cause. */
+        unmetConstraint: optional(text),
         /** The rank among the eligible nodes, where 1 is the best. */
         rank: optional(integer),
         /** The scores that rank the eligible nodes, most important first. Lower is better. */

@@ -5,6 +5,7 @@ import { recordRunFailure } from "../../src/core/commands/volumes/volume-backups
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { encodeExecFrame, EXEC_FRAME } from "../../src/core/protocol/exec-frames.ts";
+import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { expectText, navigate, submitDialog, terminalOf } from "./chromium.ts";
 import {
   addResources,
@@ -172,11 +173,18 @@ test("a volume restore in the dashboard says what it will replace, uses the chos
   await expectText(operation, "Putting the new data in place");
 });
 
-test("if a volume's node is lost, the dashboard asks for the node to which the backup is restored", async () => {
+test("if a volume's node is lost, the dashboard asks for the node to which the backup is restored, and warns if a service may not run there", async () => {
   const shop = await openShop();
   const { page, client, backend } = shop;
   await addResources(shop);
   const [lostNode = ""] = (await client("GET /v1/volumes/{ref}", { ref: "shop_data" })).nodes;
+  const constraints = [{ attribute: "node.hostname", operator: "==", value: lostNode }] as const;
+  const placement = { constraints, spreadOver: [], maxPerNode: 0, platforms: [] };
+  const body = stackOf("shop", [
+    serviceOf("shop", "db", { replicas: 1, volume: "shop_data", template: { placement } }),
+  ]);
+  await client("PUT /v1/stacks/{name}", { name: "shop", body, partial: true });
+  backend.run(20_000);
   backend.model.lose(asId(lostNode));
   backend.run(3_000);
   useCurrentAgents(shop);
@@ -185,10 +193,15 @@ test("if a volume's node is lost, the dashboard asks for the node to which the b
   await page.getByRole("button", { name: "Restore" }).click();
   await expectText(page.getByRole("dialog"), `It stays on ${lostNode} as stale data`);
   const [node] = await page.getByLabel("Restore it to").selectOption({ index: 1 });
+  const warning = `shop_db cannot run on ${node}, because it has the constraint node.hostname == ${lostNode}`;
+  await expectText(page.getByRole("dialog"), warning);
   await page.getByRole("button", { name: "Replace the data" }).click();
   const { id } = await requestedRun(shop);
   expect(node).not.toBe(lostNode);
   expect(backend.model.state.volumeBackup.get(id)?.run).toMatchObject({ nodeId: node, snapshot: "1a2b3c4d" });
+  await finishDownload(shop);
+  await finishTransfer(shop);
+  await expectText(shop.main, new RegExp(`${warning}.*The restore is complete`));
 });
 
 test("a viewer sees deployments, secrets, images and snapshots in the dashboard, but gets no buttons to change them", async () => {

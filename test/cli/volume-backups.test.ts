@@ -207,3 +207,21 @@ test("a warning of the last backup appears in its result, in `volume ls` and in 
   await cli.run("status");
   expect(cli.stdout.match(/before did not run/g)).toHaveLength(3);
 });
+
+test("`volume restore --node` warns before it asks if a constraint keeps the volume's service off that node", async () => {
+  const { backend, client } = await shop();
+  for (const name of ["n2", "n3"]) backend.model.node(name);
+  const constraints = [{ attribute: "node.hostname", operator: "!=", value: "n3" }] as const;
+  const placement = { constraints, spreadOver: [], maxPerNode: 0, platforms: [] };
+  await deploy(
+    client,
+    stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data", template: { placement } })]),
+  );
+  const messagesFor = async (node: string): Promise<string> => {
+    const cli = new Harness({ client });
+    await cli.run("volume", "restore", "shop_data", "--node", node);
+    return cli.stderr;
+  };
+  expect(await messagesFor("n3")).toMatch(/warning: shop_store cannot run on n3, .* node.hostname != n3.*--yes/s);
+  expect(await messagesFor("n2")).not.toContain("warning");
+});

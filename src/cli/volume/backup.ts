@@ -3,6 +3,7 @@
 
 import { buildCommand } from "@stricli/core";
 import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
+import { restoreTargetWarnings } from "../../core/facts/restore-warnings.ts";
 import { DAMAGE_ADVICE, isCurrentFailure, isRepositoryDamage } from "../../core/facts/volume-backups.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, askConfirmation, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
@@ -174,6 +175,7 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
     aliases: { y: "yes" },
   },
   async func({ snapshot, node, yes, deletePrevious, ...flags }, ref) {
+    if (node !== undefined) await warnOfConstraints(this, ref, node);
     if (
       !yes &&
       !(await askConfirmation(
@@ -199,6 +201,19 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
     await waitForTransfer(this, volume, flags);
   },
 });
+
+/** A volume that does not exist has no services. The restore itself then creates it, or reports the wrong name. */
+async function warnOfConstraints(context: CliContext, ref: string, node: string): Promise<void> {
+  const client = await context.client();
+  const volume = await client("GET /v1/volumes/{ref}", { ref }).catch((error: unknown) => {
+    if (error instanceof DavitError && error.code === "not_found") return undefined;
+    throw error;
+  });
+  const placements = await Promise.all(
+    (volume?.services ?? []).map((service) => client("GET /v1/services/{ref}/explain", { ref: service })),
+  );
+  for (const warning of restoreTargetWarnings(placements, node)) printInfo(context, `warning: ${warning}`);
+}
 
 /** davit volume snapshots [VOLUME] */
 export const volumeSnapshots = buildCommand<

@@ -1,13 +1,15 @@
 // Defines the actions that a user can perform on a volume, each with its confirmation dialog.
 
 import type { VNode } from "preact";
+import { useState } from "preact/hooks";
 import { formatBytes } from "../../cli/render/units.ts";
 import type { SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
+import { restoreTargetWarnings } from "../../core/facts/restore-warnings.ts";
 import { type Cluster, sortedByName } from "../model/cluster.ts";
-import { DateTime, Facts } from "./components.tsx";
+import { DateTime, Facts, FailureNotice } from "./components.tsx";
 import type { Change } from "./dialog.tsx";
-import { mayChange } from "./live.ts";
+import { mayChange, useLoaded } from "./live.ts";
 import { callApi } from "./socket.ts";
 import { Store } from "./store.ts";
 
@@ -63,11 +65,17 @@ function RepositoryField(): VNode {
   );
 }
 
-function NodeField({ label, names }: { readonly label: string; readonly names: readonly string[] }): VNode {
+type NodeFieldProps = {
+  readonly label: string;
+  readonly names: readonly string[];
+  readonly onSelect?: (name: string) => void;
+};
+
+function NodeField({ label, names, onSelect }: NodeFieldProps): VNode {
   return (
     <label>
       {label}
-      <select name="node" required>
+      <select name="node" required onInput={(event) => onSelect?.(event.currentTarget.value)}>
         <option value="">Choose a node</option>
         {names.map((name) => (
           <option>{name}</option>
@@ -120,7 +128,7 @@ export function restore(cluster: Cluster, volume: VolumeView, { id, at, bytes, i
             volume prune.
           </p>
         )}
-        {needsNode && <NodeField label="No node with its data answers. Restore it to" names={readyNodes} />}
+        {needsNode && <RestoreTargetField volume={volume} names={readyNodes} />}
       </>
     ),
     run: (field) => {
@@ -128,6 +136,43 @@ export function restore(cluster: Cluster, volume: VolumeView, { id, at, bytes, i
       return startOperation(ref, callApi("POST /v1/volumes/{ref}/restore", { ref, body }));
     },
   };
+}
+
+function RestoreTargetField({
+  volume,
+  names,
+}: {
+  readonly volume: VolumeView;
+  readonly names: readonly string[];
+}): VNode {
+  const [node, setNode] = useState("");
+  return (
+    <>
+      <NodeField label="No node with its data answers. Restore it to" names={names} onSelect={setNode} />
+      {node !== "" && <ConstraintWarnings volume={volume} node={node} />}
+    </>
+  );
+}
+
+type ConstraintWarningsProps = { readonly volume: VolumeView; readonly node: string; readonly refreshKey?: string };
+
+/** Warns of each service of the volume that may not run on the node. It checks again when `refreshKey` changes. */
+export function ConstraintWarnings({ volume, node, refreshKey }: ConstraintWarningsProps): VNode {
+  const { services = [] } = volume;
+  const { value = [], failure } = useLoaded(
+    () => Promise.all(services.map((ref) => callApi("GET /v1/services/{ref}/explain", { ref }))),
+    [services.join(), refreshKey],
+  );
+  return (
+    <>
+      <FailureNotice failure={failure} />
+      {restoreTargetWarnings(value, node).map((warning) => (
+        <p class="notice bad" role="alert">
+          {warning}.
+        </p>
+      ))}
+    </>
+  );
 }
 
 function describeRestart({ services = [] }: VolumeView): string {

@@ -24,10 +24,12 @@ import {
 import { ChangeButton } from "./dialog.tsx";
 import { useQuery, useStream } from "./live.ts";
 import { Notices } from "./notices.tsx";
+import { servicesKey } from "./routes.tsx";
 import { useStore } from "./store.ts";
 import { Table } from "./table.tsx";
 import {
   backUp,
+  ConstraintWarnings,
   mayStartOperation,
   requestTimeStore,
   restore,
@@ -45,6 +47,7 @@ export function VolumePage({ cluster, name }: PageProps): VNode {
   const volume = [...cluster.volumes.values()].find((candidate) => candidate.name === name);
   if (volume === undefined) return <NotFound description={`volume ${name}`} />;
   const { replaced, replicas } = volume;
+  const [dataNode, ...otherNodes] = volume.nodes;
   const hasBackups = replaced === undefined && replicas === undefined;
   return (
     <>
@@ -57,6 +60,9 @@ export function VolumePage({ cluster, name }: PageProps): VNode {
       </Heading>
       <VolumeFacts cluster={cluster} volume={volume} />
       <Notices cluster={cluster} page="volumes" name={name} />
+      {dataNode !== undefined && otherNodes.length === 0 && (
+        <ConstraintWarnings volume={volume} node={dataNode} refreshKey={servicesKey(cluster)} />
+      )}
       {hasBackups && (
         <>
           <LastOperation cluster={cluster} volume={volume} />
@@ -213,7 +219,7 @@ function StaleDataTable({ cluster, volume }: VolumeProps): VNode | null {
         columns={{
           Data: ({ description }) => description,
           Node: ({ node }) => <Link page="nodes" name={node} />,
-          "In use until": ({ lastUsedAt }) => lastUsedAt && <DateTime at={lastUsedAt} />,
+          "In use until": ({ lastUsedAt }) => (lastUsedAt === undefined ? "unknown" : <DateTime at={lastUsedAt} />),
           Actions: (data) => mayStartOperation(volume) && <ChangeButton change={switchToStaleData(volume, data)} />,
         }}
       />
