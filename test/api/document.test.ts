@@ -274,7 +274,7 @@ describe("the published OpenAPI document", () => {
     backend.hostsJoining = [{ address, name: "n9", startedAtMs: 0, steps }];
     backend.joinSteps = [{ step: "look", state: "done", message: "looked", elapsedMs: 1 }];
     const checker = new Checker((await client.openapi()) as unknown as Document);
-    const { volume, volumeReplica } = backend.model.state;
+    const { volume, volumeBackup, volumeReplica } = backend.model.state;
     for (const { id } of volume.values())
       volumeReplica.set(id, { id, volumeIds: [id], nodeId: asId("n3"), snapshotAtMs: 1_000 });
     const seen = new Set<string>();
@@ -289,6 +289,9 @@ describe("the published OpenAPI document", () => {
       const faults = await checker.violations(method, path, response);
       expect({ method, path, isDone, faults }).toEqual({ method, path, isDone: "done", faults: [] });
       seen.add(checker.operationOf(method, path).operation.operationId);
+      // no controller carries out the restore here, and the later import is refused while it is pending
+      if (path.endsWith("/restore"))
+        for (const { run: _run, ...record } of volumeBackup.values()) volumeBackup.set(record.id, record);
     }
     const all = checker.operationIds;
     // OpenAPI cannot describe WebSockets. A watch never ends, so watch.test.ts checks its events.
