@@ -2,6 +2,8 @@
 
 import { gzipSync } from "node:zlib";
 import { expect, test, vi } from "vitest";
+import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
+import { removeExpiredPreview, withLifetime } from "../../src/core/commands/stacks/previews.ts";
 import {
   completeTransfer,
   endTransfer,
@@ -519,4 +521,33 @@ test("a volume can be neither imported nor moved to a node on which it is being 
     expect(await cli.run("volume", command, "shop_data", "--detach")).toBe(4);
     expect(cli.stderr).toContain("a restore of shop_data is in progress");
   }
+});
+
+test("after `volume rm --keep-data`, a preview with that volume is refused, and a deployment says where the data is", async () => {
+  const { backend, client } = await serveShop();
+  await client("DELETE /v1/stacks/{name}", { name: "shop" });
+  backend.run(60_000);
+  await new Harness({ client }).run("volume", "rm", "shop_data", "--keep-data");
+  const stack = stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]);
+  await expect(backend.mutate(withLifetime(stack, 60_000, deployStack(stack)))).rejects.toThrow(
+    "there is data under the name",
+  );
+  expect(JSON.stringify(await deploy(client, stack))).toContain("davit volume use shop_data --node n1");
+});
+
+test("the expiry of a preview deletes only Docker volumes that the cluster has created", async () => {
+  const { backend } = await serveShop();
+  const stack = stackOf("pr", [serviceOf("pr", "store", { replicas: 1, volume: "pr_data" })]);
+  await backend.mutate(withLifetime(stack, 5_000, deployStack(stack)));
+  backend.run(10_000);
+  await backend.mutate(removeExpiredPreview("pr"));
+  expect(backend.model.state.volumeDeletion.get("pr_data")?.targets).toMatchObject([{ isOnlyIfCreated: true }]);
+});
+
+test("an old copy that a running task uses cannot be deleted", async () => {
+  const { backend, client } = await serveShop();
+  const { volumePin } = backend.model.state;
+  const nodeIds = [join(backend, "n2")];
+  for (const { id } of volumePin.values()) volumePin.set(id, { id, nodeIds, staleNodeIds: [asId("n1")] });
+  await expect(client("DELETE /v1/volumes/{ref}/old-copies", { ref: "shop_data" })).rejects.toThrow("uses one of them");
 });

@@ -245,8 +245,10 @@ function printPruneList(
     }
   if (withStaleData.some(({ oldOn }) => oldOn !== undefined))
     printInfo(context, "an old copy can have writes that the current data lacks, unless a move has left it");
-  for (const { name, nodes, removedNodes = [], replaced } of unused) {
-    const locations = [...nodes, ...removedNodes].map((node) => `${renderSize(sizes, name, node)} on ${node}`);
+  for (const { name, nodes, removedNodes = [], copy, oldOn = [], replaced } of unused) {
+    const locations = [...nodes, ...removedNodes, ...(copy?.at === undefined ? [] : [copy.node]), ...oldOn].map(
+      (node) => `${renderSize(sizes, name, node)} on ${node}`,
+    );
     const size = withNote(
       locations.join(", ") || "no data",
       replaced && `replaced ${formatAge(replaced.at, nowMs)} ago`,

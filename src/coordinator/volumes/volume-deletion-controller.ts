@@ -39,10 +39,10 @@ export class VolumeDeletionController extends Controller {
     return undefined;
   }
 
-  async #delete(volume: string, { nodeId, wasUsed }: PendingDataDeletion): Promise<Retry | undefined> {
+  async #delete(volume: string, { nodeId, wasUsed, isOnlyIfCreated }: PendingDataDeletion): Promise<Retry | undefined> {
     const { queue, log } = this.context;
     try {
-      const hadData = await this.#input.deleteOn(nodeId, volume, wasUsed === true);
+      const hadData = await this.#input.deleteOn(nodeId, volume, wasUsed === true && isOnlyIfCreated !== true);
       await queue.commit(recordDataDeleted(volume, nodeId, hadData));
       return undefined;
     } catch (error) {

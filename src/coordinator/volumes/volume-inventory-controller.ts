@@ -53,8 +53,8 @@ export class VolumeInventoryController extends Controller {
   protected override async reconcile(): Promise<NextRunMs> {
     const { queue, clock, worldOf } = this.context;
     // These list the nodes and hosts that have not reported their volumes since the coordinator was restored.
-    const { awaitedNodes, uncheckedHosts } = clusterOf(queue.state);
-    if (queue.state.volume.size === 0 && awaitedNodes === undefined && uncheckedHosts === undefined)
+    const { awaitedNodes, uncheckedHosts, keptVolumes } = clusterOf(queue.state);
+    if (queue.state.volume.size === 0 && (awaitedNodes ?? uncheckedHosts ?? keptVolumes) === undefined)
       return CHECK_INTERVAL_MS;
     const { presence } = worldOf(queue.state);
     for (const id of this.#readings.keys()) if (presence.get(id) !== "ready") this.#readings.delete(id);

@@ -51,6 +51,8 @@ export type PendingDataDeletion = {
   readonly nodeId: NodeId;
   /** Set if a task used the volume on this node. If absent, the volume is deleted only if davit created it. */
   readonly wasUsed?: true;
+  /** Set if the Docker volume is deleted only if this cluster has created it, even though a task has used it. */
+  readonly isOnlyIfCreated?: true;
   /** The error of the last attempt. */
   readonly failure?: string;
 };

@@ -33,7 +33,7 @@ import type { VolumeBackup } from "./volume-backup.ts";
 import type { VolumeReplica } from "./volume-replica.ts";
 import type { StagingLeftover } from "./staging-volume.ts";
 import type { DashboardSettings, Invitation } from "./dashboard.ts";
-import type { UncheckedHost, VolumePin } from "./volume-pin.ts";
+import type { KeptVolume, UncheckedHost, VolumePin } from "./volume-pin.ts";
 import type { VolumeTransfer } from "./volume-transfer.ts";
 import type { LogRetention } from "./log-retention.ts";
 
@@ -70,6 +70,8 @@ export type Cluster = {
   readonly formerlyDeadNodeIds?: readonly NodeId[];
   /** The hosts that have not reported their volumes since a restore: dead nodes, and hosts that the backup lacks. */
   readonly uncheckedHosts?: readonly UncheckedHost[];
+  /** The volumes that were removed without their data. */
+  readonly keptVolumes?: readonly KeptVolume[];
   /** Staging volumes (temporary volumes that receive copied data) that still have to be deleted. */
   readonly stagingLeftovers?: readonly StagingLeftover[];
   /** Sorted by name. */

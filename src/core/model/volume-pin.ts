@@ -75,3 +75,6 @@ export type UncheckedHost = {
    */
   readonly isUnknown?: true;
 };
+
+/** A volume that was removed without its data. `nodeIds` lists the nodes that have data, those with the newest first. */
+export type KeptVolume = { readonly name: string; readonly nodeIds: readonly NodeId[] };

@@ -1,7 +1,9 @@
 // Derives the location of volume data from the running tasks after a restore, because a volume may have been created or
 // moved since the backup. No task may start on stale data. Also adopts networks that are missing from the backup. Pure.
 
+import { ChangeSet } from "../commands/change-set.ts";
 import { putPin } from "../commands/volumes/node-data.ts";
+import { stopTasksOnNodes } from "../commands/volumes/volumes.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Network, Service, Volume } from "../model/records.ts";
 import type { NetworkRoutes, RoutesSection } from "../model/routes.ts";
@@ -92,6 +94,10 @@ function pinVolume(draft: AdoptionDraft, volume: Volume, nodesInUse: ReadonlySet
     (id) => !nodeIds.includes(id),
   );
   draft.apply(putPin({ ...existing, id: volume.id, nodeIds, createdOnNodeIds, staleNodeIds: allStaleNodeIds }));
+  // A node that has not answered would otherwise start its task from the backup again, on the stale data.
+  const stops = new ChangeSet();
+  stopTasksOnNodes(draft.state, stops, volume, (id) => staleNodeIds.includes(id), draft.context.nowMs);
+  draft.apply(...stops.finish(undefined).changes);
 }
 
 /** Creates the networks of a service that are missing from the backup. */

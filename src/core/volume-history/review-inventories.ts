@@ -3,6 +3,7 @@
 
 import { ChangeSet } from "../commands/change-set.ts";
 import type { CommandContext, CommandOutcome } from "../commands/command.ts";
+import { remainingKeptVolumes } from "../commands/volumes/kept-volumes.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { hasHistory } from "../facts/volume-holds.ts";
@@ -24,7 +25,13 @@ export function reviewInventories(
   // `awaitedNodes` is set only after a restore. `formerlyDeadNodeIds` are the nodes that the backup lists as dead. They
   // may have returned since, so they are awaited too. `uncheckedHosts` have not reported their volumes since the
   // restore.
-  const { awaitedNodes, formerlyDeadNodeIds = [], uncheckedHosts = [], ...cluster } = clusterOf(state);
+  const {
+    awaitedNodes,
+    formerlyDeadNodeIds = [],
+    uncheckedHosts = [],
+    keptVolumes: _kept,
+    ...cluster
+  } = clusterOf(state);
   const putCluster = (record: Cluster): void => {
     if (!deepEqual(record, clusterOf(state))) changeSet.change({ op: "put", kind: "cluster", record });
   };
@@ -44,7 +51,12 @@ export function reviewInventories(
     ...uncheckedHosts.filter((host) => !answeredNodes.some((node) => isHost(node, host))),
     ...(isAfterRestore ? silentNodes.map(({ name, address }) => ({ name, host: address.host })) : []),
   ];
-  putCluster({ ...cluster, ...(stillUnchecked.length === 0 ? {} : { uncheckedHosts: stillUnchecked }) });
+  const keptVolumes = remainingKeptVolumes(state, inventories);
+  putCluster({
+    ...cluster,
+    ...(keptVolumes.length === 0 ? {} : { keptVolumes }),
+    ...(stillUnchecked.length === 0 ? {} : { uncheckedHosts: stillUnchecked }),
+  });
   // `isUnknown` means that the host joined after the backup was made, so it has no node record.
   const unknownNodes = stillUnchecked.filter(({ isUnknown }) => isUnknown === true).map(({ name }) => name);
   const review: Review = { state, inventories, changeSet, nowMs, newId, unknownNodes };

@@ -5,7 +5,7 @@ import type { ChangeSet } from "../commands/change-set.ts";
 import { putPin, repin } from "../commands/volumes/node-data.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { isMountedGlobally } from "../commands/volumes/volume-users.ts";
-import { stopTasksOnOtherNodes } from "../commands/volumes/volumes.ts";
+import { stopTasksOnNodes, stopTasksOnOtherNodes } from "../commands/volumes/volumes.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { unknownHostsWithData } from "../facts/volume-holds.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
@@ -58,6 +58,9 @@ export function reviewVolume(review: Review, volume: Volume, isAfterRestore: boo
     next = withReportedCopies(review, volume, applyChoice(review, volume, pin, copies, choice), copies);
   }
   if (!deepEqual(putPin(next), putPin(pin))) changeSet.change(putPin(next));
+  // A restored coordinator can still have a task from its backup on a node whose data has since been superseded.
+  else if (pin.conflict === undefined && !mayPinBeWrong && !isMountedGlobally(state, volume))
+    stopTasksOnNodes(state, changeSet, volume, (id) => pin.staleNodeIds?.includes(id) === true, review.nowMs);
 }
 
 /**

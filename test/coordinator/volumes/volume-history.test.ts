@@ -15,6 +15,8 @@ import type { Volume } from "../../../src/core/model/records.ts";
 import { stagingName } from "../../../src/core/model/staging-volume.ts";
 import { copyState } from "../../../src/core/model/world.ts";
 import { volumeProblems } from "../../../src/core/problems/volumes.ts";
+import { reviewInventories } from "../../../src/core/volume-history/review-inventories.ts";
+import { commandContext } from "../../fakes/command-context.ts";
 import { HistoryCluster } from "./history-cluster.ts";
 
 /** Long enough for the replica to be renewed. */
@@ -159,6 +161,19 @@ test("when a volume is emptied and immediately rewritten, the replica of its ear
   expect(volumeProblems(kept, () => 2 * 86_400_000)).toEqual([]);
   await cluster.use(kept.name, kept.nodes.join());
   expect(await cluster.write("b")).toEqual(["a", "b"]);
+});
+
+test("a task on a node whose data is an old copy is stopped", async () => {
+  const cluster = await started();
+  const { task } = cluster.shop.world.state;
+  const old = [...task.values()].find(({ desired }) => desired === "running") ?? expect.fail("no task");
+  await cluster.move("n2");
+  await cluster.write("b");
+  const stale = { ...old, id: asId<"task">("stale") };
+  const { state } = cluster.shop.world;
+  state.task.set(stale.id, stale);
+  const { changes } = reviewInventories(state, new Map(), commandContext(cluster.clock.nowMs()));
+  expect(changes).toMatchObject([{ record: { id: "stale", desired: "shutdown" } }]);
 });
 
 /** Imports an empty archive, after which a backup is refused. Returns the name of the replaced data. */

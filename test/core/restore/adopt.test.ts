@@ -178,6 +178,9 @@ describe("a coordinator that starts from a backup", () => {
     const result = restored(now, backup);
     expect(result.world.state.volumePin.get("data")).toMatchObject({ nodeIds: [to], staleNodeIds: [from] });
     expectUntouched(now, result);
+    // If the old node has not answered, its task from the backup must not start again when the node returns.
+    const { state } = restored(now, backup, [from]).world;
+    expect([...state.task.values()].filter(({ desired }) => desired === "running")).toMatchObject([{ nodeId: to }]);
   });
 
   test("when a restored coordinator adopts a service, it recovers the service's template placeholders and per-replica volumes instead of copying one replica's values", () => {

@@ -38,7 +38,10 @@ test("`volume ls` shows sizes, `volume prune` deletes outdated copies of volume 
   await coordinator.must(["service", "scale", "sized_db=0"]);
   await coordinator.must(["volume", "forget", "sized_data", "--node", other]);
   await coordinator.must(["service", "scale", "sized_db=1"]);
-  expect(await coordinator.must(["volume", "prune", "--yes"])).toContain(`old copy of sized_data on ${home}: 4.8 MiB`);
+  expect(await coordinator.must(["volume", "prune", "--yes"])).toContain("there is nothing to delete");
+  expect(await coordinator.must(["volume", "prune", "--force", "--yes"])).toContain(
+    `old copy of sized_data on ${home}: 4.8 MiB`,
+  );
   expect(await lab.on(home, "docker volume ls -q")).not.toContain("sized_data");
   expect(await lab.on(other, "docker volume ls -q")).toContain("sized_data");
   await coordinator.must(["stack", "rm", "sized"]);

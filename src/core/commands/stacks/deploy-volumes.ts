@@ -5,6 +5,7 @@ import type { Service, Volume } from "../../model/records.ts";
 import type { VolumeSpec } from "../../model/service-spec.ts";
 import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
 import { deepEqual } from "../../model/canonical.ts";
+import { nodesWithKeptData } from "../volumes/kept-volumes.ts";
 import { checkPerReplicaNames } from "../volumes/per-replica-volumes.ts";
 import {
   describeSettingsChange,
@@ -28,6 +29,11 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
   const existing = [...deploy.state.volume.values()].find((volume) => volume.name === spec.name);
   if (existing === undefined) {
     checkPerReplicaNames(deploy.state, spec);
+    const [keptOn] = spec.external ? [] : nodesWithKeptData(deploy.state, spec.name);
+    if (keptOn !== undefined)
+      deploy.warnings.push(
+        `an earlier volume ${spec.name} was removed without its data, which is still on ${keptOn}. On another node the volume starts empty. To use that data, run davit volume use ${spec.name} --node ${keptOn} after the deployment`,
+      );
     const id = deploy.context.newId<"volume">();
     const settingsOwner =
       ownerOf(spec) === undefined && hasBackupOrReplica(spec) ? { settingsStack: deploy.stack } : {};

@@ -8,6 +8,7 @@ import type { StackSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { ChangeSet } from "../change-set.ts";
 import { type Command, type CommandOutcome, unchanged } from "../command.ts";
+import { nodesWithKeptData } from "../volumes/kept-volumes.ts";
 import { type DeployResult, removeStack } from "./deploy-stack.ts";
 
 /**
@@ -43,6 +44,7 @@ export function withLifetime<Result extends DeployResult>(
     if (previousMs === undefined && expiresAtMs === undefined) return deploy(state, context);
     if (previousMs === undefined) checkIsNew(state, spec.name);
     if (expiresAtMs !== undefined) checkNoCustomVolumeNames(spec);
+    if (expiresAtMs !== undefined) checkNoEarlierData(state, spec);
     const outcome = withExpiry(state, spec.name, expiresAtMs, deploy(state, context));
     if (expiresAtMs === undefined) {
       const warnings = [
@@ -77,6 +79,28 @@ function checkNoCustomVolumeNames({ name: stack, volumes }: Pick<StackSpec, "nam
       hint: "remove the volume's key 'name' from the Compose file. To use existing data and keep it, set external: true",
     },
   );
+}
+
+/** Throws `conflict` if a volume of the preview would adopt data that existed before it. */
+function checkNoEarlierData(state: State, { name: stack, volumes }: Pick<StackSpec, "name" | "volumes">): void {
+  for (const { name } of volumes.filter(({ external }) => !external)) {
+    const existing = [...state.volume.values()].find((volume) => volume.name === name);
+    const hasEarlierData =
+      existing === undefined ? nodesWithKeptData(state, name).length > 0 : existing.expiresAtMs === undefined;
+    if (hasEarlierData)
+      throw new DavitError(
+        "conflict",
+        `cannot deploy the preview ${stack}: there is data under the name ${name} already, and a preview deletes its volumes`,
+        { hint: `give the preview a new name, such as --name ${stack}-pr1` },
+      );
+  }
+}
+
+/** A host may have had a Docker volume with the same name before the preview. The expiry must leave that one alone. */
+function sparingForeignVolumes(change: Change): Change {
+  if (change.op !== "put" || change.kind !== "volumeDeletion") return change;
+  const targets = change.record.targets.map((target) => ({ ...target, isOnlyIfCreated: true as const }));
+  return { ...change, record: { ...change.record, targets } };
 }
 
 function ownVolumes(state: State, stack: string): readonly Volume[] {
@@ -121,7 +145,10 @@ export function removeExpiredPreview(stack: string): Command<undefined> {
     if ((previewExpiries(state).get(stack) ?? Infinity) > context.nowMs) return unchanged(undefined);
     const removal = removeStack({ name: stack, volumes: "unshared" })(state, context);
     // Clear the expiry time of the volumes that are kept.
-    const outcome = withExpiry(state, stack, undefined, removal);
+    const outcome = withExpiry(state, stack, undefined, {
+      ...removal,
+      changes: removal.changes.map(sparingForeignVolumes),
+    });
     const message = [
       `preview ${stack} has expired`,
       ...describeRemoval(removal.result.steps),

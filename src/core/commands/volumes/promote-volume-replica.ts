@@ -5,7 +5,7 @@
 import { isLost } from "../../facts/nodes.ts";
 import { formatSpan } from "../../facts/rollouts.ts";
 import { checkNotOnHold, volumeHold } from "../../facts/volume-holds.ts";
-import { volumeReplicaOf, primaryNodeOf, replicationLagMs } from "../../facts/volume-replicas.ts";
+import { volumeReplicaOf, primaryNodeOf, replicationLagMs, staleDataNodesOf } from "../../facts/volume-replicas.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { Volume } from "../../model/records.ts";
 import type { VolumeReplica } from "../../model/volume-replica.ts";
@@ -39,9 +39,12 @@ export function promoteVolumeReplica(
     const prefix = `cannot promote the copy of ${volume.name}`;
     checkNotOnHold(state, volume, prefix);
     const replica = volumeReplicaOf(state, volume.id);
+    const oldCopies = staleDataNodesOf(state, volume).map(
+      (id) => `use an old copy: davit volume use ${volume.name} --node ${nodeName(state, id)}, `,
+    );
     if (replica?.snapshotAtMs === undefined)
       throw new DavitError("conflict", `${prefix}: there is no complete copy`, {
-        hint: `wait for the volume's node, or restore a backup: davit volume restore ${volume.name} --node NODE. davit volume forget ${volume.name} starts its services with an empty volume`,
+        hint: `wait for the volume's node, ${oldCopies.join("")}or restore a backup: davit volume restore ${volume.name} --node NODE. davit volume forget ${volume.name} starts its services with an empty volume`,
       });
     const world = worldOf(state);
     const primaryNodeId = primaryNodeOf(state, replica);

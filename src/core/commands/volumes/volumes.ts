@@ -18,6 +18,7 @@ import { type Command, unchanged } from "../command.ts";
 import { mountsVolume } from "./volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
 import { clearBackupRefusal, disownRepositories } from "./backup-ownership.ts";
+import { recordKeptVolumes } from "./kept-volumes.ts";
 import { putPin, repin } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
@@ -52,6 +53,7 @@ export function removeVolume(ref: string, withData = false): Command<Volume> {
       });
     const changeSet = new ChangeSet();
     for (const member of volumes) removeSingleVolume(state, changeSet, member, withData, nowMs);
+    if (!withData || volume.external) for (const change of recordKeptVolumes(state, volumes)) changeSet.change(change);
     return changeSet.finish(volume);
   };
 }
@@ -112,6 +114,7 @@ export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volum
     const staleNodeIds = staleDataNodesOf(state, volume).filter((nodeId) => nodeId === (onlyNodeId ?? nodeId));
     if (staleNodeIds.length === 0) return { ...unchanged(volume), changes: isForgotten === true ? [putPin(pin)] : [] };
     checkStaleDataIsSafeToDelete(state, volume);
+    checkNoRunningTask(state, volume, staleNodeIds);
     const { changes, deletingNodeNames, outdatedNodeNames } = planDeletionOn(
       state,
       volume,
@@ -148,6 +151,18 @@ function checkStaleDataIsSafeToDelete(state: State, volume: Volume): void {
     throw new DavitError("conflict", `${prefix}: its current data is gone, so they may be all that is left`, {
       hint: "davit status shows how to get the data back",
     });
+}
+
+/** The deletion would wait for the task's end, and then destroy all that the task has written in the meantime. */
+function checkNoRunningTask(state: State, { name }: Volume, nodeIds: readonly NodeId[]): void {
+  const task = [...state.task.values()].find(
+    ({ nodeId, desired, volumes }) =>
+      desired === "running" && volumes.includes(name) && nodeIds.some((id) => id === nodeId),
+  );
+  if (task === undefined) return;
+  throw new DavitError("in_use", `cannot delete the old copies of ${name}: ${taskName(task, state)} uses one of them`, {
+    hint: `compare the copies in davit volume ls, and choose one: davit volume use ${name} --node NODE`,
+  });
 }
 
 function throwIfAgentsTooOld(prefix: string, nodes: readonly string[]): void {
@@ -228,12 +243,23 @@ export function forgetData({ ref, node: nodeRef, isConnected, companions = [] }:
 export function stopTasksOnOtherNodes(
   state: State,
   changeSet: ChangeSet,
-  { name }: Volume,
+  volume: Volume,
   to: NodeId | undefined,
   nowMs: number,
 ): void {
+  stopTasksOnNodes(state, changeSet, volume, (nodeId) => nodeId !== to, nowMs);
+}
+
+/** Stops the volume's tasks on the nodes whose data is stale. */
+export function stopTasksOnNodes(
+  state: State,
+  changeSet: ChangeSet,
+  { name }: Volume,
+  isStale: (id: NodeId) => boolean,
+  nowMs: number,
+): void {
   for (const { id: taskId, nodeId, desired, volumes } of state.task.values()) {
-    if (nodeId === undefined || nodeId === to || desired !== "running" || !volumes.includes(name)) continue;
+    if (nodeId === undefined || !isStale(nodeId) || desired !== "running" || !volumes.includes(name)) continue;
     const reason = `the data of ${name} there was given up`;
     for (const change of stepToChanges({ kind: "stop", taskId, atMs: nowMs, reason }, state)) changeSet.change(change);
   }
