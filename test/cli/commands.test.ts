@@ -122,7 +122,11 @@ describe("read-only commands", () => {
     const newCount = backend.history.length - (lastSeq ?? 0);
     for (const since of ["10m", time, String(lastSeq)]) expect(await linesSince(since), since).toBe(newCount);
     expect([await linesSince("30s"), await linesSince("2h")]).toEqual([0, backend.history.length]);
-    for (const since of ["yesterday", "12 h", "2026-13-01"]) expect(await linesSince(since)).toContain("write 12h");
+    for (const since of ["recently", "12 h", "2026-13-01"]) expect(await linesSince(since)).toContain("write 12h");
+    const until = new Harness({ client, nowMs: backend.nowMs() });
+    expect(await until.run("events", "--since", "2h", "--until", "10m")).toBe(0);
+    expect(until.stdout.split("\n").length - 1).toBe(lastSeq);
+    expect(await until.run("events", "--until", "10m", "--follow")).toBe(2);
     await expect(Array.fromAsync(client.events({ past: true, since: "-1" }))).rejects.toThrow("not an event number");
   });
 
@@ -153,7 +157,7 @@ describe("read-only commands", () => {
     expect(cli.stdout).toMatch(/^shop_web\.\d@n1 \| 2026-01-01T00:00:00Z hello$/m);
     expect(cli.stderr).toMatch(/shop_web\.\d@n1 \| 2026-01-01T00:00:01Z oh/);
     expect(cli.stderr).toMatch(/^davit: .*n2 does not answer/m);
-    expect(await cli.run("service", "logs", "--since", "yesterday", "shop_web")).toBe(2);
+    expect(await cli.run("service", "logs", "--since", "recently", "shop_web")).toBe(2);
   });
 
   test("the CLI strips escape sequences from names and messages, but keeps them in container logs, as docker logs does", async () => {

@@ -105,7 +105,7 @@ function parseAttempt(text: string): number {
 }
 
 /** Converts a timestamp, a time of day, or a duration such as "10m" for 10 minutes ago, to an ISO timestamp. */
-function parseTime(text: string, nowMs: number, afterMs?: number): string {
+export function parseTime(text: string, nowMs: number, afterMs?: number): string {
   const agoMs = durationMs(text);
   // Date.parse would read a bare number, such as a duration without its unit, as a month or a year.
   const dateMs = /^\d{1,3}$/.test(text) ? NaN : Date.parse(text);

@@ -18,6 +18,7 @@ import {
 import { toSafeJson, toSingleLine } from "../render/sanitize.ts";
 import { renderTable } from "../render/table.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
+import { parseTime } from "../logs/flags.ts";
 import { localTimeMs } from "../times.ts";
 
 /**
@@ -98,6 +99,7 @@ function renderPlan({ moves, stays: unmovedServices }: RebalanceView): string {
 type EventFlags = {
   readonly follow: boolean;
   readonly since?: string;
+  readonly until?: string;
   readonly type?: string;
   readonly json: boolean;
 };
@@ -117,6 +119,13 @@ export const events = buildCommand<EventFlags, [], CliContext>({
           "show only events since this time, such as 12h (twelve hours ago) or 2026-01-31T12:00:00Z, or after this event number",
         placeholder: "TIME",
       },
+      until: {
+        kind: "parsed",
+        parse: String,
+        optional: true,
+        brief: "show only events before this time",
+        placeholder: "TIME",
+      },
       type: {
         kind: "parsed",
         parse: String,
@@ -131,6 +140,7 @@ export const events = buildCommand<EventFlags, [], CliContext>({
 });
 
 async function showEvents(this: CliContext, flags: EventFlags): Promise<void> {
+  const untilMs = parseEventEnd(flags, this.nowMs());
   const client = await this.client();
   const abort = new AbortController();
   const removeInterruptListener = this.onInterrupt(() => abort.abort());
@@ -141,7 +151,7 @@ async function showEvents(this: CliContext, flags: EventFlags): Promise<void> {
   };
   try {
     for await (const event of client.events(options, abort.signal))
-      printResult(this, flags.json ? toSafeJson(event) : renderEvent(event));
+      if (Date.parse(event.at) < untilMs) printResult(this, flags.json ? toSafeJson(event) : renderEvent(event));
   } catch (error) {
     if (!abort.signal.aborted) throw error;
   } finally {
@@ -177,6 +187,17 @@ function parseEventStart(this: CliContext, text: string): string {
     "invalid_input",
     `'${text}' is not a duration, a time or an event number: write 12h, 2026-01-31T12:00:00Z, or a number from the first column of davit events`,
   );
+}
+
+function parseEventEnd({ since = "", until, follow }: EventFlags, nowMs: number): number {
+  if (until === undefined) return Infinity;
+  if (follow)
+    throw new DavitError("invalid_input", "--until and --follow cannot be used together", {
+      hint: "leave out one of them",
+    });
+  // A time of day means the first such time after --since, if that is a time too.
+  const sinceMs = since.endsWith("Z") ? Date.parse(since) : undefined;
+  return Date.parse(parseTime(until, nowMs, sinceMs));
 }
 
 /** davit version: prints the version of this program, and of the coordinator if it is reachable. */
