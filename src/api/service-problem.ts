@@ -30,7 +30,7 @@ import type { ClusterUsage } from "../core/place/cluster-usage.ts";
 import { meetsConstraint, type NodeLabel, requiredLabel } from "../core/place/constraint.ts";
 import { volumeNames } from "../core/place/placement-request.ts";
 import { firstTaskObstacle } from "../core/place/probe.ts";
-import { downNodeOf } from "../core/problems/causing-node.ts";
+import { downNodeOf, misplacedVolumeOf } from "../core/problems/causing-node.ts";
 import { dataHint, taskDataHint } from "./data-hint.ts";
 import type { ServiceSummary } from "./services.ts";
 import { taskView } from "./tasks.ts";
@@ -261,6 +261,9 @@ function firstTaskProblem(
 }
 
 function placementHint(world: World, service: Service, task?: Task): string {
+  const { volume, node } = misplacedVolumeOf(world, service, task) ?? {};
+  if (volume !== undefined && node !== undefined)
+    return `the data of ${volume.name} is on ${node.name}, which the service's constraints exclude. Change the constraints, or move the data to a node that meets them: davit volume move ${volume.name} NODE. If such a node still has an old copy, davit volume use ${volume.name} --node NODE switches back to it`;
   const downNode = world.state.node.get(downNodeOf(world, service, "placement", task) ?? "");
   if (downNode === undefined) return PLACEMENT_HINT;
   return `repair the node ${downNode.name}. To do without it, change what the service asks for (replicas, constraints, resources, ports), or provide another node that meets these requirements`;

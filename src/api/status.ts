@@ -6,7 +6,7 @@ import type * as contract from "../contract/status.ts";
 import { currentVersion } from "../core/commands/versions.ts";
 import { hasFailed, isPresent } from "../core/facts/tasks.ts";
 import type { Service, Task } from "../core/model/records.ts";
-import type { State } from "../core/model/world.ts";
+import { type State, versionKey } from "../core/model/world.ts";
 import { causingNodeOf } from "../core/problems/causing-node.ts";
 import { type ClusterViews, findProblems } from "../core/problems/find-problems.ts";
 import type { Handlers } from "./bind.ts";
@@ -65,6 +65,8 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
     serviceRecords: [...world.state.service.values()].map((service) => ({
       service,
       version: currentVersion(world.state, service),
+      previousImage: world.state.serviceVersion.get(versionKey(service.id, service.previousVersion ?? 0))?.spec.template
+        .container.image,
       failedTaskId: failedTaskOfRollback(world.state, service)?.id,
     })),
     runs: [...world.state.run.values()],

@@ -7,7 +7,9 @@ import type { StorageStatus } from "../core/problems/coordinator.ts";
 import type { DiskSpace } from "../core/problems/disks.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "./controllers/controller.ts";
 
-export const STORAGE_CHECK_INTERVAL_MS = 10_000;
+const STORAGE_CHECK_INTERVAL_MS = 10_000;
+/** On a full disk, small writes still fit into SQLite's own free space. So a write alone does not prove recovery. */
+const MIN_RECOVERED_BYTES = 8 * 1024 ** 2;
 
 type StorageControllerInput = {
   readonly hostName: string;
@@ -19,6 +21,8 @@ type StorageControllerInput = {
 export class StorageController extends Controller {
   readonly #input: StorageControllerInput;
   #disk: DiskSpace | undefined;
+  /** The last write error, until the store has recovered. */
+  #writeError: string | undefined;
 
   constructor(context: ControllerContext, input: StorageControllerInput) {
     super(context, { name: "storage", retryMs: STORAGE_CHECK_INTERVAL_MS });
@@ -27,13 +31,15 @@ export class StorageController extends Controller {
 
   storageStatus(): StorageStatus {
     const { hostName, dataDir, queue } = this.#input;
-    return { hostName, dataDir, disk: this.#disk, writeError: queue.writeError };
+    this.#writeError = queue.writeError ?? this.#writeError;
+    return { hostName, dataDir, disk: this.#disk, writeError: this.#writeError };
   }
 
   protected override async reconcile(): Promise<NextRunMs> {
-    const { measureDisk, dataDir, queue } = this.#input;
+    const { measureDisk, dataDir } = this.#input;
     this.#disk = await measureDisk(dataDir);
-    if (queue.writeError !== undefined) await this.#testWrite();
+    const hasFailed = this.storageStatus().writeError !== undefined;
+    if (hasFailed && this.#disk.freeBytes >= MIN_RECOVERED_BYTES) await this.#testWrite();
     return STORAGE_CHECK_INTERVAL_MS;
   }
 
@@ -45,6 +51,7 @@ export class StorageController extends Controller {
     };
     try {
       await this.context.queue.commit(() => ({ changes: [], events: [event], result: undefined }));
+      this.#writeError = undefined;
     } catch (error) {
       // The commit queue keeps this error, and it is already reported as a problem.
       if (!(error instanceof DiskFullError)) throw error;

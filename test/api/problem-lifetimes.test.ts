@@ -192,6 +192,27 @@ test("the coordinator's disk is reported as a problem when it is nearly full or 
   );
   expect(await kindsAfterCheck()).toEqual(["coordinator_store_failing", "coordinator_disk_low"]);
   file.onSubmit = () => undefined;
+  disk.freeBytes = 0;
+  await client("POST /v1/services/{ref}/scale", { ref: "shop_web", body: { replicas: 2 } });
+  expect(await kindsAfterCheck(), "after a small write has fitted").toContain("coordinator_store_failing");
   disk.freeBytes = disk.totalBytes / 2;
   expect(await kindsAfterCheck()).toEqual([]);
+});
+
+test("a service whose data is on a node that its constraints exclude does not blame the lost node that it needs", async () => {
+  const constraints = [{ attribute: "node.hostname", operator: "==", value: "n1" }] as const;
+  const placement = { constraints, spreadOver: [], maxPerNode: 0, platforms: [] };
+  const serving = await serveShop(
+    serviceOf("shop", "db", { replicas: 1, volume: "shop_data", template: { placement } }),
+  );
+  const { model } = serving.backend;
+  const [lostNode = expect.fail("no node")] = model.state.node.values();
+  const [restoreTarget] = [model.node("n2"), model.node("n3")];
+  model.lose(lostNode.id);
+  for (const pin of model.state.volumePin.values())
+    model.state.volumePin.set(pin.id, { ...pin, nodeIds: [restoreTarget] });
+  serving.backend.run(20_000);
+  const problem = (await problemsOf(serving)).find(({ kind }) => kind === "service_degraded");
+  expect(problem?.causedByNode).toBeUndefined();
+  expect(problem?.remedy).toContain("shop_data is on n2, which the service's constraints exclude");
 });

@@ -131,7 +131,8 @@ test("the cluster status shows a warning for a day after an automatic rollback, 
       kind: "service_rolled_back",
       severity: "warning",
       taskId,
-      remedy: expect.stringContaining(`logs ${taskId}`) as unknown,
+      remedy: expect.stringContaining(`logs shop_web --task ${taskId?.slice(0, 12)}`) as unknown,
+      reason: expect.stringContaining("(image web:bad)") as unknown,
     },
   ]);
   backend.model.nowMs += 86_400_000;

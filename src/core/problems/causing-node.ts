@@ -9,7 +9,7 @@ import { engineCondition, isLost } from "../facts/nodes.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import { transferOf } from "../facts/volume-transfers.ts";
 import type { NodeId } from "../model/ids.ts";
-import type { Node, Service, Task } from "../model/records.ts";
+import type { Node, Service, Task, Volume } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 import { meetsConstraint } from "../place/constraint.ts";
 import { volumeNames } from "../place/placement-request.ts";
@@ -41,6 +41,7 @@ function candidatesOf(world: World, service: Service, cause: FailureCause, task:
   const predecessorNodeId = world.state.task.get(task?.replaces ?? "")?.nodeId;
   if (cause === "node_lost" || cause === "engine_down") return [task?.nodeId];
   if (cause === "replacement_blocked") return [predecessorNodeId];
+  if (cause === "placement" && misplacedVolumeOf(world, service, task) !== undefined) return [];
   if (cause === "placement") return [task?.onlyNode, ...requiredNodesOf(world, service, task), predecessorNodeId];
   return cause === "dependency" ? dependencyNodesOf(world, service) : [];
 }
@@ -48,17 +49,41 @@ function candidatesOf(world: World, service: Service, cause: FailureCause, task:
 /** Returns the nodes that have the service's data, and the nodes that meet its constraints if all of them are down. */
 function requiredNodesOf(world: World, service: Service, task: Task | undefined): Candidates {
   const { state } = world;
-  const { template } = currentVersion(state, service).spec;
-  const names = volumeNames(template, task?.slot ?? 1);
-  const dataNodeIds = [...state.volume.values()]
-    .filter(({ name }) => names.includes(name))
-    .flatMap(({ id }) => state.volumePin.get(id)?.nodeIds ?? []);
-  const eligibleNodeIds = [...state.node.values()]
-    .filter((node) =>
-      template.placement.constraints.every((rule) => meetsConstraint(rule, node, state.nodeStatus.get(node.id))),
-    )
-    .map(({ id }) => id);
+  const dataNodeIds = volumesOf(world, service, task).flatMap(({ id }) => state.volumePin.get(id)?.nodeIds ?? []);
+  const eligibleNodeIds = eligibleNodesOf(world, service).map(({ id }) => id);
   return [...dataNodeIds, ...(eligibleNodeIds.every((nodeId) => isDown(world, nodeId)) ? eligibleNodeIds : [])];
+}
+
+/**
+ * Returns a volume of the service whose data is on a node that the service's constraints exclude. Repairing a node does
+ * not help then.
+ */
+export function misplacedVolumeOf(
+  world: World,
+  service: Service,
+  task?: Task,
+): { readonly volume: Volume; readonly node: Node } | undefined {
+  if (service.mode.kind === "global" || service.mode.kind === "global-job") return undefined;
+  const eligibleNodes = eligibleNodesOf(world, service);
+  for (const volume of volumesOf(world, service, task)) {
+    const nodes = (world.state.volumePin.get(volume.id)?.nodeIds ?? []).flatMap((id) => world.state.node.get(id) ?? []);
+    const [node] = nodes;
+    if (node !== undefined && !nodes.some((candidate) => eligibleNodes.includes(candidate))) return { volume, node };
+  }
+  return undefined;
+}
+
+function volumesOf({ state }: World, service: Service, task: Task | undefined): readonly Volume[] {
+  const names = volumeNames(currentVersion(state, service).spec.template, task?.slot ?? 1);
+  return [...state.volume.values()].filter(({ name }) => names.includes(name));
+}
+
+/** Returns the nodes that meet the service's constraints. */
+function eligibleNodesOf({ state }: World, service: Service): readonly Node[] {
+  const { constraints } = currentVersion(state, service).spec.template.placement;
+  return [...state.node.values()].filter((node) =>
+    constraints.every((constraint) => meetsConstraint(constraint, node, state.nodeStatus.get(node.id))),
+  );
 }
 
 /** Follows depends_on to the first service that does not wait, and returns the nodes that this service needs. */

@@ -10,7 +10,7 @@ export type StorageStatus = {
   readonly dataDir: string;
   /** The file system of the data directory. Undefined before the first measurement. */
   readonly disk: DiskSpace | undefined;
-  /** The error of the last write to the store. Undefined if that write succeeded. */
+  /** Set from a write that failed on a full disk until the store has recovered. */
   readonly writeError: string | undefined;
 };
 

@@ -31,6 +31,7 @@ export type ServiceRecords = {
   readonly version: ServiceVersion;
   /** After an automatic rollback: a task of the failed version whose container has run. */
   readonly failedTaskId: string | undefined;
+  readonly previousImage: string | undefined;
 };
 
 /**
@@ -38,7 +39,7 @@ export type ServiceRecords = {
  * or is in maintenance mode.
  */
 export function serviceWarnings(
-  { service, version, failedTaskId }: ServiceRecords,
+  { service, version, failedTaskId, previousImage }: ServiceRecords,
   nowMs: number,
 ): readonly ClusterProblem[] {
   const { name, isAutoRollback, updatedAtMs, changeReason, maintenance } = service;
@@ -48,8 +49,8 @@ export function serviceWarnings(
       kind: "service_rolled_back",
       severity: "warning",
       summary: "was rolled back after a failed update",
-      reason: changeReason,
-      remedy: `Find the cause with davit service ${failedTaskId === undefined ? `ps --all ${name}` : `logs ${failedTaskId}`}, then deploy a corrected version.`,
+      reason: previousImage === undefined ? changeReason : `${changeReason} (image ${previousImage})`,
+      remedy: `Find the cause with davit service ${failedTaskId === undefined ? `ps --all ${name}` : `logs ${name} --task ${failedTaskId.slice(0, 12)}`}, then deploy a corrected version.`,
       ...(failedTaskId === undefined ? {} : { taskId: failedTaskId }),
     });
   if (version.isAdopted === true || isLegacyAdoption(version))
