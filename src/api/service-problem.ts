@@ -12,6 +12,7 @@ import { formatSpan, isPausedByFailure, progressDeadlineMs } from "../core/facts
 import {
   failureCauseOf,
   hasEndedEarly,
+  hasExhaustedRetries,
   hasFailed,
   hasTerminated,
   isCompleted,
@@ -107,7 +108,8 @@ export function serviceProblem(
   const current = liveTaskProblem(world, nowMs, service, live);
   const crashLoop = findCrashLoop(world.state, service, { tasks, hasEmptySlot: live.length < desired }, nowMs);
   const isUpdateHalted = hasFailedUpdate(world, service);
-  const isPartOfLoop = current === undefined || current.cause === "exit" || current.cause === "health_check";
+  // A short Docker outage during a crash loop does not make the node the cause.
+  const isPartOfLoop = current === undefined || ["exit", "health_check", "engine_down"].includes(current.cause);
   const problem =
     crashLoop !== undefined && isPartOfLoop && !isUpdateHalted
       ? crashLoopProblem(world, service, crashLoop)
@@ -144,7 +146,7 @@ function liveTaskProblem(
     const mayNeedData = cause === "placement" || cause === "node_lost" || view.failureCause === "volume";
     const hint =
       (mayNeedData ? taskDataHint(world, nowMs, task) : undefined) ??
-      (cause === "placement" ? placementHint(world, service, task) : generalHint);
+      taskHint(world, service, task, { cause, hint: generalHint });
     return {
       cause,
       reason,
@@ -258,6 +260,14 @@ function firstTaskProblem(
     hint: dataHint(world, nowMs, service, volumeNames(template, 1)) ?? placementHint(world, service),
     ...optionalField("missingLabel", missingLabel(world, template)),
   };
+}
+
+/** Completes a rule's hint with the nodes and commands that apply to this task. */
+function taskHint(world: World, service: Service, task: Task, { cause, hint }: Omit<Rule, "applies">): string {
+  if (cause === "placement") return placementHint(world, service, task);
+  const isFinal = hasTerminated(world.state.taskStatus.get(task.id)) && !hasExhaustedRetries(world.state, task);
+  if (!isFinal || (cause !== "exit" && cause !== "health_check")) return hint;
+  return `its restart policy does not start it again. Read its logs (davit service logs ${service.name}), remove the cause, and run davit service restart ${service.name}`;
 }
 
 function placementHint(world: World, service: Service, task?: Task): string {

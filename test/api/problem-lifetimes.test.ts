@@ -216,3 +216,21 @@ test("a service whose data is on a node that its constraints exclude does not bl
   expect(problem?.causedByNode).toBeUndefined();
   expect(problem?.remedy).toContain("shop_data is on n2, which the service's constraints exclude");
 });
+
+test("a crash loop is not attributed to its node while Docker does not answer there", async () => {
+  const serving = await serveShop(WEB);
+  const { nodeStatus } = serving.backend.model.state;
+  for (const attempt of [1, 2, 3]) report(serving, { ...CRASH, attempt });
+  for (const status of nodeStatus.values())
+    nodeStatus.set(status.id, { ...status, conditions: { engine: { reason: "Docker does not answer" } } });
+  const problem = (await problemsOf(serving)).find(({ kind }) => kind === "service_degraded");
+  expect([problem?.summary, problem?.causedByNode]).toEqual(["keeps crashing", undefined]);
+});
+
+test("the remedy for a failed task that is never restarted names the command that starts it again", async () => {
+  const restart = { ...WEB.template.restart, condition: "none" } as const;
+  const serving = await serveShop(serviceOf("shop", "web", { replicas: 1, template: { restart } }));
+  report(serving, { ...CRASH, exhausted: true });
+  serving.backend.run(1_000);
+  expect((await problemsOf(serving))[0]?.remedy).toContain("davit service restart shop_web");
+});

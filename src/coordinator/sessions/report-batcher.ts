@@ -213,7 +213,12 @@ export function conditionEvents(
 function taskEvent(state: State, task: Task, status: TaskStatus): EventDraft {
   const node = state.node.get(task.nodeId ?? "")?.name ?? task.nodeId ?? "";
   const healthSuffix = status.healthy === undefined ? "" : status.healthy ? ", healthy" : ", unhealthy";
-  const reasonSuffix = status.reason === "" ? "" : `: ${status.reason}`;
+  // A new attempt keeps the reason of the last failure until it runs. That failure has its own event.
+  const isRepeated =
+    status.attempt > 1 &&
+    stateRank(status.state) < stateRank("running") &&
+    status.reason === state.taskStatus.get(task.id)?.reason;
+  const reasonSuffix = status.reason === "" || isRepeated ? "" : `: ${status.reason}`;
   const name = taskName(task, state);
   const displayState = shownState(task, status);
   return {

@@ -189,7 +189,7 @@ function skippedRunsProblem(name: string, runs: readonly JobRun[]): ProblemDetai
     severity: "warning",
     summary: `has skipped ${count === 1 ? "a run" : `${count} runs`}`,
     reason: `run ${running.number} has not ended`,
-    remedy: `Read its logs (davit job logs ${name}). If it hangs, set x-davit.job.timeout and deploy again.`,
+    remedy: `Read its logs (davit job logs ${name}). If it hangs, run davit job cancel ${name}, and set x-davit.job.timeout for later runs.`,
     run: running.number,
   };
 }

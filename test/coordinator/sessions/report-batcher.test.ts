@@ -85,3 +85,23 @@ test("while the coordinator's disk is full, users still see the agents' reports,
   expect(observations.withUnsavedReports(queue.state).taskStatus.get(id)?.state).toBe("failed");
   expect(queue.state.taskStatus.size).toBe(0);
 });
+
+test("the reason of a crash is in one event, and in the failure history while the next attempt runs", async () => {
+  const state = emptyState();
+  const [id, nodeId] = [asId<"task">("t1"), asId<"node">("n1")];
+  state.task.set(id, { id, nodeId, serviceId: asId<"service">("s1"), slot: 1 } as never);
+  const { observations, clock, queue, events } = createObservations(state);
+  const reason = "exit code 3";
+  for (const report of [
+    { ...status(id, 1), state: "failed", reason },
+    { ...status(id, 2), state: "preparing", reason },
+    { ...status(id, 2), state: "starting", reason },
+    status(id, 2),
+  ] as const) {
+    observations.addTaskStatuses(nodeId, [report], []);
+    await clock.advance(BATCH_MS);
+    await settle();
+  }
+  expect(events.map(({ message }) => message.includes(reason))).toEqual([true, false, false, false]);
+  expect(queue.state.taskStatus.get(id)?.failureHistory).toMatchObject({ reason });
+});
