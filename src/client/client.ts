@@ -42,7 +42,14 @@ const SNAPSHOTS_TIMEOUT_MS = 120_000;
 /** Timeout for testing a notification channel. The coordinator waits for a receiver that may not answer. */
 const CHANNEL_TEST_TIMEOUT_MS = 60_000;
 
+/** Timeout for requests that resolve image tags. The coordinator waits up to 10 s for slow nodes and registries. */
+const IMAGE_LOOKUP_TIMEOUT_MS = 30_000;
+
 const TIMEOUT_MS_BY_ROUTE: ReadonlyMap<string, number> = new Map([
+  ["PUT /v1/stacks/{name}", IMAGE_LOOKUP_TIMEOUT_MS],
+  ["POST /v1/services/{ref}/update", IMAGE_LOOKUP_TIMEOUT_MS],
+  ["POST /v1/services/{ref}/restart", IMAGE_LOOKUP_TIMEOUT_MS],
+  ["GET /v1/image-checks", IMAGE_LOOKUP_TIMEOUT_MS],
   ["GET /v1/volumes/{ref}/snapshots", SNAPSHOTS_TIMEOUT_MS],
   ["POST /v1/volumes/{ref}/snapshots/search", SNAPSHOTS_TIMEOUT_MS],
   ["POST /v1/volumes/{ref}/restore", SNAPSHOTS_TIMEOUT_MS],
