@@ -49,6 +49,20 @@ describe("client transports", () => {
     });
   });
 
+  test("a request that resolves image tags still gets its answer after an ordinary request has timed out", async () => {
+    const streams: Duplex[] = [];
+    const dial = async (): Promise<Duplex> => {
+      const stream = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
+      streams.push(stream);
+      return stream;
+    };
+    const client = createClient({ kind: "dial", target: "ssh://h", dial }, { connectTimeoutMs: 20 });
+    const checks = client("GET /v1/image-checks", {});
+    await expect(client("GET /v1/version")).rejects.toMatchObject({ code: "timeout" });
+    streams[0]?.push("HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 2\r\n\r\n[]");
+    expect(await checks).toEqual([]);
+  });
+
   test("the client times out when the server accepts but never responds, or when the dial never completes", async () => {
     const silent = createClient(
       {
