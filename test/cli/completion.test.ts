@@ -21,7 +21,7 @@ describe("completion candidates", () => {
     expect(await completions(cli, "")).toEqual(
       expect.arrayContaining(["up", "deploy", "node", "service", "completion"]),
     );
-    expect(await completions(cli, "no")).toEqual(["node"]);
+    expect(await completions(cli, "no")).toEqual(["node", "notify"]);
     expect(await completions(cli, "node", "co")).toEqual(["confirm-dead"]);
     expect(await completions(cli, "deploy", "--d")).toEqual(expect.arrayContaining(["--detach", "--dry-run"]));
     expect(await completions(cli, "token", "create", "--role", "d")).toEqual(["deployer"]);

@@ -10,6 +10,7 @@ import { notificationChannels } from "../../core/commands/notification-channels.
 import { reasonOf } from "../../core/model/errors.ts";
 import { ID_BYTES, idFromBytes } from "../../core/model/ids.ts";
 import type { NotificationChannel } from "../../core/model/notification-channel.ts";
+import { markIfLate } from "../../core/notifications/late-messages.ts";
 import { type Envelope, type Message, testMessage } from "../../core/notifications/message.ts";
 import {
   channelStatus,
@@ -169,7 +170,9 @@ export class NotificationController extends Controller implements NotificationBa
   /** Saves the message first, so that a crash repeats it with the same ID. */
   async #deliver(channel: NotificationChannel, message: Message): Promise<undefined> {
     await Promise.race([this.#save(), this.context.clock.sleep(SAVE_TIMEOUT_MS)]);
-    this.#record(channel, message, await this.#input.send(channel, message));
+    // A webhook keeps its body in every attempt, and programs can read its timestamp.
+    const marked = channel.kind === "webhook" ? message : markIfLate(message, this.#state);
+    this.#record(channel, message, await this.#input.send(channel, marked));
   }
 
   /** Pings only after the commit queue has answered and the store has written to the disk. */

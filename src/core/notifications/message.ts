@@ -16,6 +16,8 @@ const MAX_HEADLINE_BYTES = 160;
 /** The limit for a reason or a remedy. One report with both, and with its consequences, must fit into a message. */
 const MAX_DETAIL_BYTES = 440;
 const MAX_CONSEQUENCES_BYTES = 1_000;
+/** Room for the words that mark a message as delayed. */
+const DELAY_NOTE_BYTES = 100;
 /** Room for the line that counts what was left out. */
 const OMISSION_BYTES = 60;
 /** Standard Webhooks recommends bodies below 20 kB. */
@@ -82,7 +84,7 @@ export function composeMessage(envelope: Envelope, reports: readonly Report[]): 
     kind: open.length === 0 ? "resolved" : "problem",
     severity: open.some(({ severity }) => severity === "error") ? "error" : open.length > 0 ? "warning" : "info",
     title,
-    text: composeText(reports, MAX_MESSAGE_BYTES - byteLength(title) - OMISSION_BYTES),
+    text: composeText(reports, MAX_MESSAGE_BYTES - byteLength(title) - OMISSION_BYTES - DELAY_NOTE_BYTES),
     problems,
     omittedProblems: updates.length - problems.length,
   };
@@ -131,7 +133,7 @@ function describeReport(report: Report, maxBytes: number): string {
   return [...lines, ...listed, ...(omitted === 0 ? [] : [`- and ${omitted} more`])].join("\n");
 }
 
-function formatTime(time: string): string {
+export function formatTime(time: string): string {
   return `${time.slice(0, "2026-01-31T00:00".length).replace("T", " ")} UTC`;
 }
 
@@ -190,13 +192,20 @@ function takeWhileFits<Item>(
  * that the text cannot pass for another problem or for a header.
  */
 function oneLine(text: string, maxBytes: number): string {
-  const line = text
+  const line = maskPasswords(text)
     .toWellFormed()
     .replace(/[\p{Cc}\p{Bidi_Control}\s]+/gu, " ")
     .trim();
   if (byteLength(line) <= maxBytes) return line;
   const { read } = new TextEncoder().encodeInto(line, new Uint8Array(maxBytes - byteLength("…")));
   return `${line.slice(0, read)}…`;
+}
+
+/** A reason can quote the error of a user's command, and database tools print their connection strings. */
+function maskPasswords(text: string): string {
+  return text
+    .replace(/(:\/\/[^\s:/@]*:)\S*@/g, "$1***@")
+    .replace(/((?:password|passwd|pwd|secret|token|_key)=)("[^"]*"|'[^']*'|[^\s&;]+)/gi, "$1***");
 }
 
 function byteLength(text: string): number {

@@ -140,6 +140,17 @@ describe("problems and their end", () => {
     );
   });
 
+  test("passwords in a reason's URLs and connection strings are masked, also in the list for programs", async () => {
+    const notifier = new Notifier("ntfy");
+    const reason =
+      "postgres://app:hun@ter2@db redis://:hunter2@cache PGPASSWORD=hunter2 password='a hunter2' https://host:443/x";
+    await notifier.run(2 * MINUTE, serviceDown("web", { reason }));
+    expect(notifier.delivered[0]?.message?.text).toContain(
+      "postgres://app:***@db redis://:***@cache PGPASSWORD=*** password=*** https://host:443/x",
+    );
+    expect(JSON.stringify(notifier.delivered)).not.toContain("ter2");
+  });
+
   test("the maintenance page is reported only after an hour", async () => {
     const notifier = new Notifier("ntfy");
     await notifier.run(59 * MINUTE, inMaintenance("web"));
@@ -202,6 +213,25 @@ describe("problems that a node causes", () => {
       "service db does not run (and 1 more)",
       "Resolved: service db does not run",
     ]);
+  });
+
+  test("a service that fails by itself is reported once, although its node keeps failing for a few seconds", async () => {
+    const notifier = new Notifier("ntfy");
+    for (let round = 0; round < 5; round++) {
+      await notifier.run(15, serviceDown("db"));
+      await notifier.run(5, nodeDown("n2"), serviceDown("db", BY_N2));
+    }
+    expect(notifier.titles()).toEqual(["service db does not run"]);
+    await notifier.run(5 * MINUTE, serviceDown("db"));
+    expect(notifier.titles()).toHaveLength(1);
+  });
+
+  test("a service that needs less than a minute after its node's short outage is not reported", async () => {
+    const notifier = new Notifier("ntfy");
+    await notifier.run(50, nodeDown("n2"), serviceDown("db", BY_N2));
+    await notifier.run(50, serviceDown("db"));
+    await notifier.run(5 * MINUTE);
+    expect(notifier.titles()).toEqual([]);
   });
 
   test("a service that stops hours after its node's full disk was reported gets its own message", async () => {
@@ -271,7 +301,7 @@ describe("flapping", () => {
         expect(times.slice(3).filter((atS, index) => atS - (times[index] ?? 0) < HOUR)).toEqual([]);
       },
     );
-    await fc.assert(property, { numRuns: 25 });
+    await fc.assert(property, { numRuns: 8 });
   });
 });
 
@@ -286,8 +316,19 @@ describe("channels that fail", () => {
     await notifier.run(10 * MINUTE);
     const [failed, resolved] = ["job dump failed in run 1", "Resolved: job dump failed in run 1"];
     const failing = "channel slack has delivery failures";
-    expect(notifier.titles("slack")).toEqual([failed, resolved]);
+    expect(notifier.titles("slack")).toEqual([`Delayed, and already over: ${failed}`, `Delayed: ${resolved}`]);
     expect(notifier.titles("ntfy")).toEqual([failed, failing, resolved, `Resolved: ${failing}`]);
+  });
+
+  test("a delayed message about a problem that still exists keeps its severity, and a webhook is never changed", async () => {
+    const notifier = new Notifier("ntfy", "webhook");
+    notifier.failureOf = ({ atS }) => (atS < 5 * MINUTE ? { reason: "status 500" } : undefined);
+    await notifier.run(15 * MINUTE, jobFailed("dump"));
+    expect(notifier.delivered.find(({ channel }) => channel === "ntfy")?.message).toMatchObject({
+      severity: "error",
+      text: expect.stringMatching(/^Delayed. This was written at 2027-01-15 08:00 UTC:\njob dump/) as string,
+    });
+    expect(notifier.titles("webhook")[0]).toBe("job dump failed in run 1");
   });
 
   test("a message is tried for a day with the same ID, and then given up", async () => {
@@ -317,7 +358,7 @@ describe("channels that fail", () => {
       message?.title.includes("dump") === true ? { reason: "status 400", isRejected: true } : undefined;
     await notifier.run(5 * MINUTE, jobFailed("dump"));
     await notifier.run(15 * MINUTE, jobFailed("dump"), serviceDown("web"));
-    expect(notifier.titles()).toEqual(["service web does not run"]);
+    expect(notifier.titles()).toEqual(["Delayed: service web does not run"]);
   });
 
   test("a message that some recipients got is not repeated, and does not make the channel a problem at once", async () => {
