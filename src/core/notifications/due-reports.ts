@@ -3,7 +3,7 @@
 // reported at most three times an hour. They use typed fields only, never texts. Pure.
 
 import type { ClusterProblem } from "../../contract/status.ts";
-import { HOUR_MS, MINUTE_MS, type TrackedProblem } from "./tracked-problems.ts";
+import { HOUR_MS, MINUTE_MS, ownDurationMs, type TrackedProblem } from "./tracked-problems.ts";
 
 /** How long a problem must last, and how long it must be gone. A failover takes much less. */
 const DEFAULT_DELAY_MS = MINUTE_MS;
@@ -41,7 +41,9 @@ export function dueReports(tracked: readonly TrackedProblem[], nowMs: number): r
   const reports = tracked.flatMap((entry): readonly Report[] => {
     const kind = dueKind(entry, nowMs);
     const cause = causeOf(entry);
-    if (kind === undefined || (cause !== undefined && !isLateOutage(entry, cause))) return [];
+    if (kind === undefined) return [];
+    const isIndependent = entry.reported === undefined && hasLastedByItself(entry, nowMs);
+    if (cause !== undefined && !isIndependent && !isLateOutage(entry, cause)) return [];
     const consequences = consequencesByCause.get(entry) ?? [];
     return [{ kind, entry, consequences: consequences.filter(({ isPresent }) => isPresent !== (kind === "resolved")) }];
   });
@@ -62,6 +64,11 @@ function findCauses(tracked: readonly TrackedProblem[]): ReadonlyMap<string, Tra
   );
   // The first candidate of a node wins, because present problems come first.
   return new Map(candidates.toReversed().map((entry) => [entry.problem.subject.id, entry]));
+}
+
+/** Such a problem has a cause of its own, even if its node fails as well. */
+function hasLastedByItself(entry: TrackedProblem, nowMs: number): boolean {
+  return entry.isPresent && ownDurationMs(entry, nowMs) >= DEFAULT_DELAY_MS;
 }
 
 /** Whether a consequence is an error that began after its cause was reported, so that no message has mentioned it. */
@@ -140,7 +147,7 @@ function afterReport(entry: TrackedProblem, kind: ReportKind, nowMs: number): Tr
       summary: problem.summary,
       severity: reported?.severity === "error" ? "error" : problem.severity,
       isFlapping: kind === "flapping" || (kind === "changed" && reported?.isFlapping === true),
-      causeNodeId: problem.causedByNode?.id,
+      causeNodeId: hasLastedByItself(entry, nowMs) ? undefined : problem.causedByNode?.id,
     },
   };
 }

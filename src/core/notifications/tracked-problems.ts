@@ -17,8 +17,10 @@ export type TrackedProblem = {
   /** The problem as it was last seen. */
   readonly problem: ClusterProblem;
   readonly isPresent: boolean;
-  /** Since when the problem is present or absent. It restarts when the problem outlasts the node that caused it. */
+  /** Since when the problem is present or absent. Past periods in which a node caused it are left out. */
   readonly sinceMs: number;
+  /** Since when a node causes it. */
+  readonly causedSinceMs?: number | undefined;
   /** The wall-clock time at which the problem began, for the text of messages. */
   readonly startedAt: string;
   /** The wall-clock time from which logs may show the cause. */
@@ -81,20 +83,35 @@ function markPresent(
   { nowMs, now, logsSince }: Observation,
 ): TrackedProblem {
   const errorSinceMs = problem.severity === "error" ? (entry?.errorSinceMs ?? nowMs) : undefined;
-  const fresh = { problem, isPresent: true, sinceMs: nowMs, startedAt: now, logsSince, errorSinceMs };
+  const isCaused = problem.causedByNode !== undefined;
+  const fresh = {
+    causedSinceMs: isCaused ? nowMs : undefined,
+    problem,
+    isPresent: true,
+    sinceMs: nowMs,
+    startedAt: now,
+    logsSince,
+    errorSinceMs,
+  };
   if (entry === undefined) return { ...fresh, occurrences: [], recentReportsMs: [] };
   if (!entry.isPresent) {
     const isContinued = entry.reported !== undefined || entry.occurrences.length > 0;
     return { ...entry, ...fresh, ...(isContinued ? { startedAt: entry.startedAt, logsSince: entry.logsSince } : {}) };
   }
-  const hasOutlastedCause = entry.problem.causedByNode !== undefined && problem.causedByNode === undefined;
-  return { ...entry, problem, errorSinceMs, sinceMs: hasOutlastedCause ? nowMs : entry.sinceMs };
+  if (isCaused) return { ...entry, problem, errorSinceMs, causedSinceMs: entry.causedSinceMs ?? nowMs };
+  return { ...entry, problem, errorSinceMs, sinceMs: nowMs - ownDurationMs(entry, nowMs), causedSinceMs: undefined };
+}
+
+/** Returns how long a present problem has lasted, without the time in which a node caused it. */
+export function ownDurationMs({ sinceMs, causedSinceMs }: TrackedProblem, nowMs: number): number {
+  return (causedSinceMs ?? nowMs) - sinceMs;
 }
 
 function markAbsent(entry: TrackedProblem, { nowMs, now }: Observation): TrackedProblem {
   if (!entry.isPresent) return entry;
-  // An occurrence that a node caused counts for the node only.
-  const ended = entry.problem.causedByNode === undefined ? [{ endedMs: nowMs, durationMs: nowMs - entry.sinceMs }] : [];
+  const durationMs = ownDurationMs(entry, nowMs);
+  // An occurrence that only a node caused counts for that node.
+  const ended = durationMs > 0 ? [{ endedMs: nowMs, durationMs }] : [];
   const occurrences = [...entry.occurrences, ...ended].slice(-MAX_OCCURRENCES);
   return { ...entry, isPresent: false, sinceMs: nowMs, endedAt: now, errorSinceMs: undefined, occurrences };
 }
