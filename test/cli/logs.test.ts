@@ -129,6 +129,7 @@ describe("earlier attempts and versions", () => {
     ["logs -f --attempt 1", "follow cannot be combined with attempt"],
     ["logs --since 1m --until 2m", "is not before until"],
     ["logs --since 12", "'12' is not a time"],
+    ["job logs shop_gone", "if it was removed, it wrote nothing"],
     ["logs -i", "there is no pattern"],
     ["logs wbe --all", "stack shop has no service 'wbe'"],
     ["log-retention --max-size 200", "is not a size of 64KB or more"],

@@ -104,11 +104,14 @@ function isListed({ listings }: FoundLogs, service: string): boolean {
   return listings.some(({ logs }) => logs.some((log) => log.service === service));
 }
 
-/** Adds the nodes that did not respond to the error, because the logs may be there. */
+/** Explains in the error that the nodes were asked too, and names those that did not respond. */
 function withNotes(error: DavitError, { listings }: FoundLogs): DavitError {
   const names = listings.filter(({ kind }) => kind === "failed").map(({ node }) => node.name);
-  if (names.length === 0) return error;
-  const message = `${error.message} (${names.join(", ")} did not respond, and may still have its logs)`;
+  const note =
+    names.length === 0
+      ? "if it was removed, it wrote nothing or its logs are no longer kept"
+      : `${names.join(", ")} did not respond, and may still have its logs`;
+  const message = `${error.message} (${note})`;
   return new DavitError(error.code, message, optionalField("hint", error.hint));
 }
 

@@ -25,13 +25,20 @@ export function isInTimeRange(at: string, { since, until }: LineFilter): boolean
   return (since === undefined || at > since) && (until === undefined || at < until);
 }
 
+export type LinePattern = { readonly test: (text: string) => boolean };
+
+const ESCAPE = "\u001b";
+/** A terminal's control sequence, such as one that sets a colour. */
+const CONTROL_SEQUENCE = new RegExp(String.raw`${ESCAPE}\[[0-9;:?]*[A-Za-z]`, "g");
+
 /**
- * Throws `invalid_input` if the pattern is not a regular expression. Matching can take very long, so run the result
- * only in a process that can be killed.
+ * Returns a pattern that matches lines as users see them, without colour codes. Throws `invalid_input` if `grep` is not
+ * a regular expression. Matching can take very long, so use the result only in a process that can be killed.
  */
-export function compilePattern(grep: string, ignoreCase = false): RegExp {
+export function compilePattern(grep: string, ignoreCase = false): LinePattern {
   try {
-    return new RegExp(grep, ignoreCase ? "i" : "");
+    const expression = new RegExp(grep, ignoreCase ? "i" : "");
+    return { test: (text) => expression.test(text.includes(ESCAPE) ? text.replace(CONTROL_SEQUENCE, "") : text) };
   } catch (cause) {
     const reason = reasonOf(cause).replace(/^Invalid regular expression: /, "");
     throw new DavitError("invalid_input", `cannot search the logs: '${grep}' is not a regular expression: ${reason}`, {

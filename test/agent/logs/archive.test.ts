@@ -103,6 +103,14 @@ test("the output of davit run is not saved", async () => {
   expect(await keysOf(node)).toEqual([]);
 });
 
+test("a search ignores colour codes, in containers and in the archive", async () => {
+  const node = new NodeLogs();
+  const line = "\u001b[1;31mERROR\u001b[0m red";
+  await node.remove(node.add(logOf("web", 1), [[1, line]]));
+  node.add(logOf("web", 2), [[2, line]]);
+  expect(await search(node, { grep: "^ERROR red$" })).toEqual([line, line]);
+});
+
 test("a damaged file causes a warning, and the other logs are still searched", async () => {
   const node = new NodeLogs();
   await node.remove(node.add(logOf("db"), noise(1)));

@@ -6,7 +6,7 @@ import { mkdir, open, rename, rm } from "node:fs/promises";
 import { dirname } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { createGunzip, createGzip } from "node:zlib";
-import { LOG_TIME_LENGTH } from "../../../src/core/logs/line-filter.ts";
+import { type LinePattern, LOG_TIME_LENGTH } from "../../../src/core/logs/line-filter.ts";
 import type { LogLine } from "../http/log-lines.ts";
 
 const STREAM_OFFSET = LOG_TIME_LENGTH + 1;
@@ -55,7 +55,7 @@ async function* formatLines(
 }
 
 /** Yields the lines whose text matches `pattern`. A batch can be empty. Rejects if the file is damaged. */
-export async function* readArchiveFile(path: string, pattern?: RegExp): AsyncGenerator<readonly LogLine[]> {
+export async function* readArchiveFile(path: string, pattern?: LinePattern): AsyncGenerator<readonly LogLine[]> {
   const file = createReadStream(path, { highWaterMark: CHUNK_BYTES });
   const chunks = file.pipe(createGunzip({ chunkSize: CHUNK_BYTES }));
   file.on("error", (error) => chunks.destroy(error));
@@ -72,7 +72,7 @@ export async function* readArchiveFile(path: string, pattern?: RegExp): AsyncGen
   }
 }
 
-function parseLines(block: string, pattern: RegExp | undefined): readonly LogLine[] {
+function parseLines(block: string, pattern: LinePattern | undefined): readonly LogLine[] {
   const lines: LogLine[] = [];
   for (let start = 0, end = block.indexOf("\n"); end !== -1; start = end + 1, end = block.indexOf("\n", start)) {
     const text = block.slice(start + TEXT_OFFSET, end);

@@ -2,7 +2,7 @@
 // process. A log that cannot be read causes a warning, and the search continues with the others.
 
 import { join } from "node:path";
-import { compilePattern, isInTimeRange } from "../../../src/core/logs/line-filter.ts";
+import { compilePattern, isInTimeRange, type LinePattern } from "../../../src/core/logs/line-filter.ts";
 import { mergeLogs } from "../../../src/core/logs/merge-lines.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import {
@@ -45,7 +45,7 @@ function toJsonLines(messages: readonly ReadLogsMessage[]): string {
 class Search {
   readonly #context: SearchContext;
   readonly #job: SearchJob;
-  readonly #pattern: RegExp | undefined;
+  readonly #pattern: LinePattern | undefined;
 
   constructor(context: SearchContext, job: SearchJob) {
     this.#context = context;
