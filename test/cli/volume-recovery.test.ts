@@ -211,7 +211,7 @@ test("if the only other node has an old copy, `volume forget` starts the service
   expect(await forgotten, cli.stderr).toBe(0);
   expect([...state.task.values()].filter(({ desired }) => desired === "running")).toMatchObject([{ nodeId: N2 }]);
   await cli.run("volume", "prune", "--yes", "--detach");
-  expect(cli.stderr).toContain("it has started empty after davit volume forget");
+  expect(cli.stderr).toContain("it may have started empty after davit volume forget");
   expect(state.volumeDeletion.size).toBe(0);
   await cli.run("volume", "prune", "--yes", "--detach", "--force");
   expect([state.volumeDeletion.size, state.volumePin.get(id)?.isForgotten]).toEqual([2, undefined]);

@@ -68,7 +68,7 @@ function emptiedDataReason({ volumes, nowMs }: PruneFacts, volume: VolumeView): 
   );
   const causes = [
     volume.nodes.length === 0 && "it has no current data",
-    volume.isForgotten === true && "it has started empty after davit volume forget",
+    volume.isForgotten === true && "it may have started empty after davit volume forget",
     hasKeptCopy && "it has lost most of its data during the last day",
   ];
   const cause = causes.find((text) => text !== false);
