@@ -49,3 +49,11 @@ test("a colleague logs in by invitation or token, stays logged in over a restart
   expect(await page.locator("body").innerText()).not.toContain("shop_web");
   expect(faults).toEqual([]);
 });
+
+test("the page says what to do if its script does not load", async () => {
+  const { page, main } = await openShop();
+  expect(await page.getByText("Loading the dashboard").count()).toBe(0);
+  await page.route("**/main.js", (route) => route.abort());
+  await page.reload();
+  await expectText(main, "If this text stays, reload the page");
+});

@@ -67,22 +67,32 @@ test("the logs page searches all kept lines, goes back in time, limits the time 
   const to = new Date(nightMs + HOUR_MS - new Date().getTimezoneOffset() * 60_000);
   await page.getByLabel("To", { exact: true }).fill(to.toISOString().slice(0, 16));
   await expectText(log, /out of memory$/);
+  const sharedUrl = page.url();
+  await page.reload();
+  await expectText(main, /1 line.*out of memory$/);
+  expect(await page.getByLabel("To", { exact: true }).inputValue()).toBe(to.toISOString().slice(0, 16));
   await expectUsableAtAllSizes(page, "logs-search");
   await search.fill("nothing");
   await expectText(log, "No line matches.");
+  await page.goto(sharedUrl);
+  await expectText(log, /out of memory$/);
+  expect(await search.inputValue()).toBe("fatal|item/7 ");
 });
 
 test("a download has every line, even if the log is larger than the buffers on its way", async () => {
   const shop = await openShop();
   const { page } = shop;
-  useLogsOf(shop, "shop_cache").write(1, requests(10_000, Date.now() - HOUR_MS, " padding".repeat(100)));
+  useLogsOf(shop, "shop_cache").write(
+    1,
+    requests(10_000, Date.now() - HOUR_MS, ` \u001b[32mOK\u001b[0m${" padding".repeat(100)}`),
+  );
   await navigate(page, "logs/shop_cache");
   await expectText(page.getByRole("main"), "500 lines shown, live");
   const download = page.waitForEvent("download");
   await page.getByRole("button", { name: "Download" }).click();
   const lines = readFileSync(await (await download).path(), "utf8").split("\n");
   expect([(await download).suggestedFilename(), lines.length]).toEqual(["shop_cache.log", 10_001]);
-  expect(lines[0]).toMatch(/^\S+Z shop_cache\.1 n\d GET \/item\/0 200/);
+  expect(lines[0]).toMatch(/^\S+Z shop_cache\.1 n\d GET \/item\/0 200 OK padding/);
 });
 
 test("the event of a crash leads to that attempt's last lines, and the logs of a removed service stay readable", async () => {

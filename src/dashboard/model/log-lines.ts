@@ -21,6 +21,20 @@ export function toLogQuery({ text, isRegex, since, until }: LogFilter): LogQuery
   };
 }
 
+/** Returns the filter as the query of a URL, so that a reload keeps it and a colleague can open the same lines. */
+export function toUrlQuery({ text, isRegex, since = "", until = "" }: LogFilter): string {
+  const fields = Object.entries({ search: text, regex: isRegex ? "1" : "", since, until });
+  const query = new URLSearchParams(fields.filter(([, value]) => value !== "")).toString();
+  return query === "" ? "" : `?${query}`;
+}
+
+/** Reads the filter from a URL's fragment. An invalid time is kept, so that the API explains what is wrong with it. */
+export function filterOfUrl(fragment: string): LogFilter {
+  const query = new URLSearchParams(/\?.*/.exec(fragment)?.[0]);
+  const [since, until] = [query.get("since") ?? undefined, query.get("until") ?? undefined];
+  return { text: query.get("search") ?? "", isRegex: query.get("regex") === "1", since, until };
+}
+
 /** Identifies a line. Its time has nanoseconds, so a repeated text is still a different line. */
 export function lineKey({ taskId, task, attempt, stream, at, text }: LogLine): string {
   return `${at} ${taskId ?? task} ${attempt ?? ""} ${stream} ${text}`;

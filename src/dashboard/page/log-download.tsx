@@ -1,5 +1,6 @@
-// Downloads all log lines that pass the filter as a text file.
+// Downloads all log lines that pass the filter as a text file, without colour codes.
 
+import Anser from "anser";
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { formatBytes } from "../../cli/render/units.ts";
@@ -58,7 +59,7 @@ class LogFile {
   append({ lines, notes }: LogBatch): void {
     const part = new Blob([
       ...notes.map(({ message }) => `davit: ${message}\n`),
-      ...lines.map((line) => `${line.at} ${sourceOf(line)} ${line.text}\n`),
+      ...lines.map((line) => `${line.at} ${sourceOf(line)} ${Anser.ansiToText(line.text)}\n`),
     ]);
     this.#parts.push(part);
     this.bytes += part.size;

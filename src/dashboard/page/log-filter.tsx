@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import type { LogFilter } from "../model/log-lines.ts";
+import { filterOfUrl, type LogFilter, toUrlQuery } from "../model/log-lines.ts";
 import { nowMs } from "./live.ts";
 
 /** Each search makes the nodes read their logs, so it starts only when the user pauses. */
@@ -18,13 +18,17 @@ const RANGES_MS: Readonly<Record<string, number>> = {
   "Last 7 days": 7 * 24 * HOUR_MS,
 };
 
-/** Returns the form's fields, and the filter that they describe. */
+/** Returns the form's fields, and the filter that they describe. The page's URL holds the filter. */
 export function useLogFilter(): readonly [fields: VNode, filter: LogFilter] {
-  const [draft, setDraft] = useState<LogFilter>({ text: "", isRegex: false });
+  const [draft, setDraft] = useState(() => filterOfUrl(location.hash));
   const [filter, setFilter] = useState(draft);
-  const [range, setRange] = useState(ALL_TIME);
+  const [range, setRange] = useState((draft.since ?? draft.until) === undefined ? ALL_TIME : CUSTOM_RANGE);
   useEffect(() => {
-    const timer = setTimeout(() => setFilter(draft), TYPING_PAUSE_MS);
+    if (draft === filter) return undefined;
+    const timer = setTimeout(() => {
+      setFilter(draft);
+      history.replaceState(null, "", location.hash.replace(/\?.*/, "") + toUrlQuery(draft));
+    }, TYPING_PAUSE_MS);
     return () => clearTimeout(timer);
   }, [draft]);
   const change = (fields: Partial<LogFilter>): void => setDraft((previous) => ({ ...previous, ...fields }));
@@ -40,36 +44,54 @@ export function useLogFilter(): readonly [fields: VNode, filter: LogFilter] {
         aria-label="Search the logs"
         placeholder="Search the logs"
         maxLength={500}
+        value={draft.text}
         onInput={(event) => change({ text: event.currentTarget.value })}
       />
       <label class="inline">
-        <input type="checkbox" onChange={(event) => change({ isRegex: event.currentTarget.checked })} />
+        <input
+          type="checkbox"
+          checked={draft.isRegex}
+          onChange={(event) => change({ isRegex: event.currentTarget.checked })}
+        />
         Regular expression
       </label>
-      <select aria-label="Time range" onChange={(event) => chooseRange(event.currentTarget.value)}>
+      <select aria-label="Time range" value={range} onChange={(event) => chooseRange(event.currentTarget.value)}>
         {[ALL_TIME, ...Object.keys(RANGES_MS), CUSTOM_RANGE].map((name) => (
           <option>{name}</option>
         ))}
       </select>
-      {range === CUSTOM_RANGE && <TimeField label="From" onChange={(since) => change({ since })} />}
-      {range === CUSTOM_RANGE && <TimeField label="To" onChange={(until) => change({ until })} />}
+      {range === CUSTOM_RANGE && (
+        <TimeField label="From" initial={draft.since} onChange={(since) => change({ since })} />
+      )}
+      {range === CUSTOM_RANGE && <TimeField label="To" initial={draft.until} onChange={(until) => change({ until })} />}
     </>
   );
   return [fields, filter];
 }
 
-type TimeFieldProps = { readonly label: string; readonly onChange: (time: string | undefined) => void };
+type TimeFieldProps = {
+  readonly label: string;
+  readonly initial: string | undefined;
+  readonly onChange: (time: string | undefined) => void;
+};
 
 /** Takes a time in the browser's time zone, in which the lines are shown too. */
-function TimeField({ label, onChange }: TimeFieldProps): VNode {
+function TimeField({ label, initial, onChange }: TimeFieldProps): VNode {
+  const [defaultValue] = useState(() => toLocalMinute(Date.parse(initial ?? "")));
   return (
     <label class="inline">
       {label}
       <input
         type="datetime-local"
+        defaultValue={defaultValue}
         max="9999-12-31T23:59"
         onInput={({ currentTarget: { value } }) => onChange(value === "" ? undefined : new Date(value).toISOString())}
       />
     </label>
   );
+}
+
+function toLocalMinute(atMs: number): string {
+  if (Number.isNaN(atMs)) return "";
+  return new Date(atMs - new Date(atMs).getTimezoneOffset() * 60_000).toISOString().slice(0, 16);
 }

@@ -30,7 +30,18 @@ type LogsProps = {
   readonly hasEnded?: boolean;
 };
 
-export function Logs({ resource, id, only, hasEnded = false }: LogsProps): VNode {
+/** Starts afresh when the user opens another URL, because the URL holds the filter. */
+export function Logs(props: LogsProps): VNode {
+  const [navigationCount, setNavigationCount] = useState(0);
+  useLayoutEffect(() => {
+    const countNavigation = (): void => setNavigationCount((count) => count + 1);
+    addEventListener("hashchange", countNavigation);
+    return () => removeEventListener("hashchange", countNavigation);
+  }, []);
+  return <FilteredLogs key={navigationCount} {...props} />;
+}
+
+function FilteredLogs({ resource, id, only, hasEnded = false }: LogsProps): VNode {
   const [filterFields, filter] = useLogFilter();
   const request = { resource, query: { ref: id, ...only, ...toLogQuery(filter) } };
   const isLive = !hasEnded && filter.until === undefined;

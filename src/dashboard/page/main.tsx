@@ -143,7 +143,8 @@ function LogoutButton(): VNode {
 
 function currentPath(): readonly string[] {
   try {
-    return location.hash.slice(2).split("/").map(decodeURIComponent);
+    // A query after the path holds the filter of a log.
+    return location.hash.slice(2).replace(/\?.*/, "").split("/").map(decodeURIComponent);
   } catch {
     return [location.hash];
   }
@@ -172,6 +173,7 @@ if (!IS_SHARED && location.hash.startsWith(LOGIN_PREFIX)) {
 pathStore.set(currentPath());
 addEventListener("hashchange", handleHashChange);
 addEventListener("keydown", focusFilterOnSlash);
+document.body.replaceChildren();
 if (location.hash.startsWith(INVITATION_PREFIX)) {
   render(<Login invitation={location.hash.slice(INVITATION_PREFIX.length)} />, document.body);
 } else {

@@ -10,6 +10,8 @@ export const DASHBOARD_BACKEND = "davit-dashboard";
 export const DASHBOARD_SOCKET = "/run/davit-dashboard.sock";
 /** The limit for each client address in ten seconds. Loading the page takes about ten requests. */
 const MAX_REQUESTS_PER_ADDRESS = 300;
+const UNAVAILABLE_PAGE =
+  "<!doctype html><meta http-equiv=refresh content=5><title>davit</title><p>The coordinator of this cluster is not connected. This page tries again every five seconds.";
 
 /**
  * The proxy waits for a request's whole body and keeps no idle connection to the agent. So clients that are not logged
@@ -22,7 +24,7 @@ export const DASHBOARD_BACKEND_SECTION = `backend ${DASHBOARD_BACKEND}
   stick-table type ip size 100k expire 20s store http_req_rate(10s)
   http-request track-sc0 src
   http-request deny deny_status 429 if { sc_http_req_rate(0) gt ${MAX_REQUESTS_PER_ADDRESS} }
-  http-error status 503 content-type text/plain string "The coordinator of this cluster is not connected. Reload the page in a moment."
+  http-error status 503 content-type text/html string "${UNAVAILABLE_PAGE}"
   timeout tunnel 1h
   server agent unix@${DASHBOARD_SOCKET}`;
 
