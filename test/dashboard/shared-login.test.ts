@@ -162,6 +162,12 @@ describe("invitations", () => {
     ]);
   });
 
+  test("a whole invitation link works in the field for a token", async () => {
+    const { tokenOf, logIn, invite } = await setUp();
+    await tokenOf("viewer");
+    expect((await logIn(`${ORIGIN}/#invitation=${await invite("viewer 1")}`)).status).toBe(200);
+  });
+
   test("an invitation ends when it expires, is replaced, or its token is revoked", async () => {
     const { tokenOf, logIn, invite, backend, client } = await setUp();
     await tokenOf("viewer");

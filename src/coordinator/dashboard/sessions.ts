@@ -35,8 +35,9 @@ export class DashboardSessions {
     this.#input = input;
   }
 
-  /** Exchanges a token, or the secret of an invitation, for a session. Throws `unauthenticated` or `too_many`. */
-  async logIn(secret: string, address: string): Promise<Session> {
+  /** Exchanges a token, an invitation link or its secret for a session. Throws `unauthenticated` or `too_many`. */
+  async logIn(text: string, address: string): Promise<Session> {
+    const secret = text.split("#invitation=").at(-1) ?? "";
     const { backend, hasher } = this.#input;
     this.#throttle(this.#byAddress, address, address, "too many failed logins from this address");
     const invitationDigest = isToken(secret) ? undefined : hasher.hash(secret);
