@@ -87,6 +87,7 @@ test("secrets can be created, changed and removed in the dashboard, which never 
   await expectRefusal("smtp_password", 'press "Change value"');
   await expectRefusal("..", "needs letters or digits");
   await expectRefusal("<b>a/b</b>", "<b>a/b</b>");
+  expect(await dialog.getByRole("alert").locator("p", { hasText: "<b>a/b</b>" }).count()).toBe(1);
   await dialog.getByLabel("Value").fill("hunter2");
   await expectRefusal("key", "both a value and a file");
   await dialog.getByLabel("Value").fill("");
@@ -121,6 +122,9 @@ test("the dashboard starts a backup, shows its progress and result, and reports 
   await navigate(page, "backups");
   await submitDialog(main, "Back up now", { Repository: "n2:/srv/backups" });
   await expectText(main, "backing up");
+  expect(await shop.client("GET /v1/audit", { last: 1 })).toMatchObject([
+    { action: "volume.backup", subject: "shop_data" },
+  ]);
   await page.getByLabel("Snapshots of shop_data").click();
   await expectText(main, /The backup is running.*There are no snapshots/);
   expect(await main.getByRole("button").count()).toBe(0);
@@ -214,6 +218,7 @@ test("a viewer sees deployments, secrets, images and snapshots in the dashboard,
     images: "tools:1",
     backups: "n2:/srv/backups",
     "volumes/shop_data": "1a2b3c4d",
+    deploy: "Viewers cannot deploy",
   };
   for (const [path, text] of Object.entries(texts)) {
     await navigate(page, path);

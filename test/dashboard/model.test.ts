@@ -2,11 +2,13 @@
 // backups, and graph points.
 
 import { expect, test } from "vitest";
+import type { ClusterProblem } from "../../src/contract/status.ts";
 import type { WatchState } from "../../src/contract/watch.ts";
 import { resultOf } from "../../src/dashboard/model/backups.ts";
 import { applyWatchState } from "../../src/dashboard/model/cluster.ts";
 import { routeUrl } from "../../src/dashboard/model/routes.ts";
 import { appendPoint } from "../../src/dashboard/model/series.ts";
+import { stackStatus } from "../../src/dashboard/model/stacks.ts";
 import { deploy, serve } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 
@@ -58,4 +60,19 @@ test("the dashboard does not mistake an earlier backup's result for the result o
 test("a dashboard graph drops old points, and points that lie in the future after the clock was set back", () => {
   const points = [0, 50, 200].map((atSeconds) => ({ atSeconds }));
   expect(appendPoint(points, { atSeconds: 100 }, 60)).toEqual([{ atSeconds: 50 }, { atSeconds: 100 }]);
+});
+
+test("a stack whose services are healthy is not shown as healthy while one of them has a problem", async () => {
+  const { client, backend } = await serve();
+  backend.model.node("n1");
+  await deploy(client, stackOf("shop", [serviceOf("shop", "web", { replicas: 1 })]));
+  backend.run(10_000);
+  const services = await client("GET /v1/services");
+  const statusWith = (name: string): unknown => {
+    const problem = { id: "p", severity: "warning", subject: { kind: "service", name } } as ClusterProblem;
+    const state = { revision: 1, services: { set: services, removed: [] }, problems: { set: [problem], removed: [] } };
+    return stackStatus(applyWatchState(undefined, state), services);
+  };
+  expect(statusWith("blog_web")).toEqual(["good", "healthy"]);
+  expect(statusWith("shop_web")).toEqual(["warn", "has a problem"]);
 });

@@ -43,7 +43,7 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
     const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), ref);
     requireStackAccess(deps, actor, action, stack);
     const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), createCommand(id));
-    const { result } = await mutate(deps, actor, action, command);
+    const { result } = await mutate(deps, actor, action, command, name);
     return volumeBackupView(backend.world().state, result) ?? {};
   };
   return {
@@ -70,6 +70,7 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
         request.actor,
         "volume.restore",
         restoreNewVolume({ ...input, ref, source }),
+        ref,
       );
       return volumeBackupView(backend.world().state, result) ?? {};
     },

@@ -2,7 +2,7 @@
 
 import type { ServiceView } from "../../contract/services.ts";
 import { functionStackName, isFunction } from "../../core/model/function.ts";
-import { type Cluster, sortedByName } from "./cluster.ts";
+import { type Cluster, problemsOf, sortedByName } from "./cluster.ts";
 import { serviceStatus, type Status, type Tone } from "./status.ts";
 
 /** A service, a job or a task. */
@@ -61,7 +61,13 @@ export function stackStatus(cluster: Cluster, members: readonly ServiceView[]): 
   const [tone, label]: Status = worst ?? ["quiet", "only jobs"];
   const hasFailedJob = members.some(({ id }) => cluster.jobs.get(id)?.lastRun?.state === "failed");
   if (hasFailedJob && tone !== "bad") return ["bad", "a job failed"];
+  const isAllWell = tone === "good" || tone === "quiet";
+  const hasProblem = problemsOf(cluster).some(
+    ({ subject: { kind, name } }) =>
+      (kind === "service" || kind === "job") && members.some((member) => member.name === name),
+  );
+  if (isAllWell && hasProblem) return ["warn", "has a problem"];
   const count = statuses.filter((status) => status[1] === label).length;
-  const appliesToAll = tone === "good" || tone === "quiet" || count === statuses.length;
+  const appliesToAll = isAllWell || count === statuses.length;
   return [tone, appliesToAll ? label : `${label}: ${count} of ${statuses.length} services`];
 }

@@ -162,12 +162,17 @@ export function FailureNotice({
   children,
 }: { readonly failure: Failure | undefined } & WithChildren): VNode | null {
   if (failure === undefined) return null;
+  // the message may already contain a detail
+  const details = (failure.details ?? []).filter(
+    ({ at, message, hint }) =>
+      at !== undefined || !failure.message.includes(message) || (hint !== undefined && hint !== failure.hint),
+  );
   return (
     <div class="notice bad" role="alert">
       <p>
         <b>{failure.message}</b>
       </p>
-      {failure.details?.map(({ at, where, message, hint }) => (
+      {details.map(({ at, where, message, hint }) => (
         <p>
           {at && `${at.file}, line ${at.line}: `}
           {where && <code>{where}: </code>}

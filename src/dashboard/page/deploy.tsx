@@ -10,6 +10,7 @@ import { MAX_UPLOAD_BYTES, type Upload } from "../protocol.ts";
 import { toastStore, useSubmission } from "./dialog.tsx";
 import { Badge, pluralize, FailureNotice, Heading } from "./components.tsx";
 import { base64Of } from "./files.ts";
+import { mayDeploy } from "./live.ts";
 import { call } from "./socket.ts";
 import { Store, useStore } from "./store.ts";
 import { Table } from "./table.tsx";
@@ -25,6 +26,16 @@ function editDraft(change: Partial<Upload>): void {
 }
 
 export function Deploy(): VNode {
+  if (mayDeploy()) return <DeployForm />;
+  return (
+    <>
+      <Heading title="Deploy" />
+      <p class="empty">Viewers cannot deploy. Ask an admin for the role deployer.</p>
+    </>
+  );
+}
+
+function DeployForm(): VNode {
   const draft = useStore(draftStore);
   const [plannedDeploy, setPlannedDeploy] = useState<{ readonly draft: Upload; readonly plan: DeployView }>();
   const { isBusy, failure, submit } = useSubmission();
