@@ -1,7 +1,7 @@
 // Measures how long `davit logs --grep` takes for 100 MB of logs that a node keeps of removed containers. The baseline
 // is `zgrep` on the same files, timed on the node.
 
-import type { Cluster } from "../test/lab/cluster.ts";
+import { type Cluster, waitUntil } from "../test/lab/cluster.ts";
 import { median, type Row, seconds } from "./statistics.ts";
 
 const CONTAINERS = 5;
@@ -24,7 +24,7 @@ export async function measureLogSearch(
 ): Promise<readonly Row[]> {
   const app = {
     image: `${lab.registry}/web:v1`,
-    command: ["awk", WRITE_REQUESTS],
+    command: ["busybox", "awk", WRITE_REQUESTS],
     deploy: { mode: "replicated-job", replicas: CONTAINERS },
   };
   const stdin = JSON.stringify({ services: { app } });
@@ -37,6 +37,9 @@ export async function measureLogSearch(
   };
   const inContainersMs = await search();
   await coordinator.must(["stack", "rm", "noisy"], { timeoutMs: TIMEOUT_MS });
+  await waitUntil("the node has saved the logs and removed the containers", TIMEOUT_MS, async () => {
+    return (await lab.on(node, "docker ps -aq --filter label=davit.stack=noisy")) === "";
+  });
   const megabytes = Math.round(Number(await lab.on(node, `zcat ${FILES} | wc -c`)) / 1e6);
   const ours: number[] = [];
   const floors: number[] = [];
