@@ -20,6 +20,11 @@ const DELAY_MS_BY_KIND: Partial<Record<ClusterProblem["kind"], number>> = {
 const FLAPPING_END_DELAY_MS = 10 * MINUTE_MS;
 /** A problem that is always too short for a message is flapping if it has occurred this often. */
 const MIN_FLAPPING_OCCURRENCES = 3;
+/** A flapping problem that lasts this long without a break is reported as a lasting one. */
+const FLAPPING_BECOMES_LASTING_MS = 5 * MINUTE_MS;
+/** How long flapping stays due after an occurrence. It covers the time in which reports are gathered. */
+const FLAPPING_REPORT_WINDOW_MS = 20_000;
+const MAX_REPORTS_PER_HOUR = 3;
 const REMINDER_INTERVAL_MS = 24 * HOUR_MS;
 
 /** `changed` means that a reported problem has become an error, or has outlasted the node problem that caused it. */
@@ -88,6 +93,8 @@ function dueKind(entry: TrackedProblem, nowMs: number): ReportKind | undefined {
   if (reported !== undefined && !isPresent) return isEndDue(entry, nowMs) ? "resolved" : undefined;
   if (isMuted(entry)) return undefined;
   if (reported === undefined) return firstReportKind(entry, nowMs);
+  const isLasting = nowMs - entry.sinceMs >= FLAPPING_BECOMES_LASTING_MS;
+  if (reported.isFlapping && isLasting && entry.recentReportsMs.length < MAX_REPORTS_PER_HOUR) return "new";
   const hasLasted = (sinceMs: number | undefined): boolean => nowMs - (sinceMs ?? nowMs) >= DEFAULT_DELAY_MS;
   if (reported.severity === "warning" && hasLasted(entry.errorSinceMs)) return "changed";
   if (reported.causeNodeId !== undefined && entry.problem.causedByNode === undefined && hasLasted(entry.sinceMs))
@@ -107,7 +114,7 @@ function firstReportKind(entry: TrackedProblem, nowMs: number): ReportKind | und
   const delayMs = delayMsOf(problem);
   if (isPresent && nowMs - sinceMs >= delayMs) return recentReportsMs.length === 0 ? "new" : "flapping";
   const totalMs = occurrences.reduce((sum, { durationMs }) => sum + durationMs, 0);
-  const isRecent = isPresent || nowMs - sinceMs < DEFAULT_DELAY_MS;
+  const isRecent = isPresent || nowMs - sinceMs < FLAPPING_REPORT_WINDOW_MS;
   return isRecent && occurrences.length >= MIN_FLAPPING_OCCURRENCES && totalMs >= delayMs ? "flapping" : undefined;
 }
 
@@ -117,7 +124,7 @@ function firstReportKind(entry: TrackedProblem, nowMs: number): ReportKind | und
  */
 function isEndDue({ sinceMs, reported, recentReportsMs }: TrackedProblem, nowMs: number): boolean {
   const delayMs = reported?.isFlapping === true ? FLAPPING_END_DELAY_MS : DEFAULT_DELAY_MS;
-  return nowMs - sinceMs >= delayMs && recentReportsMs.length < 2;
+  return nowMs - sinceMs >= delayMs && recentReportsMs.length < MAX_REPORTS_PER_HOUR - 1;
 }
 
 /** Records in the entries that a message with these reports was created. */

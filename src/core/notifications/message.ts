@@ -155,7 +155,7 @@ function flappingNote({ isPresent, occurrences, recentReportsMs }: TrackedProble
   const count = occurrences.length + Number(isPresent);
   const history =
     recentReportsMs.length > 0 ? "It has returned within an hour" : `It has occurred ${count} times in 30 minutes`;
-  return `${history}${isPresent ? "" : ", but is absent right now"}. davit reports its end when it has settled, which can take an hour.`;
+  return `${history}. davit reports its end when it has settled, which can take an hour.`;
 }
 
 function reportHeadline({ kind, entry }: Report): string {

@@ -273,14 +273,16 @@ describe("flapping", () => {
     expect(notifier.titles().slice(3)).toEqual(["Resolved: service web does not run"]);
   });
 
-  test("a problem that never lasts a minute but keeps returning is reported once", async () => {
+  test("a problem that never lasts a minute but keeps returning is reported once, and again when it stays", async () => {
     const notifier = new Notifier("ntfy");
     for (let round = 0; round < 30; round++) {
       await notifier.run(30, serviceDown("web"));
       await notifier.run(90);
     }
     expect(notifier.titles()).toEqual(["Flapping: service web does not run"]);
-    expect(notifier.delivered[0]?.message?.text).toContain("3 times in 30 minutes, but is absent right now");
+    expect(notifier.delivered[0]?.message?.text).toContain("3 times in 30 minutes");
+    await notifier.run(6 * MINUTE, serviceDown("web"));
+    expect(notifier.titles().slice(1)).toEqual(["service web does not run"]);
   });
 
   test("whatever the rhythm, a problem causes at most three messages in any hour, and the last one is true", async () => {
