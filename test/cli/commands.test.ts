@@ -154,8 +154,8 @@ describe("read-only commands", () => {
           }
         : { lines: [], fails: "n2 does not answer" };
     expect(await cli.run("service", "logs", "-t", "--tail", "5", "--since", "10m", "shop_web")).toBe(0);
-    expect(cli.stdout).toMatch(/^shop_web\.\d@n1 \| 2026-01-01T00:00:00Z hello$/m);
-    expect(cli.stderr).toMatch(/shop_web\.\d@n1 \| 2026-01-01T00:00:01Z oh/);
+    expect(cli.stdout).toMatch(/^shop_web\.\d@n1 \(v1, attempt 1\) \| 2026-01-01T00:00:00\.0+Z hello$/m);
+    expect(cli.stderr).toMatch(/shop_web\.\d@n1 \(v1, attempt 1\) \| 2026-01-01T00:00:01\.0+Z oh/);
     expect(cli.stderr).toMatch(/^davit: .*n2 does not answer/m);
     expect(await cli.run("service", "logs", "--since", "recently", "shop_web")).toBe(2);
   });
