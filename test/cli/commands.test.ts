@@ -123,10 +123,10 @@ describe("read-only commands", () => {
     for (const since of ["10m", time, String(lastSeq)]) expect(await linesSince(since), since).toBe(newCount);
     expect([await linesSince("30s"), await linesSince("2h")]).toEqual([0, backend.history.length]);
     for (const since of ["recently", "12 h", "2026-13-01"]) expect(await linesSince(since)).toContain("write 12h");
-    const until = new Harness({ client, nowMs: backend.nowMs() });
-    expect(await until.run("events", "--since", "2h", "--until", "10m")).toBe(0);
-    expect(until.stdout.split("\n").length - 1).toBe(lastSeq);
-    expect(await until.run("events", "--until", "10m", "--follow")).toBe(2);
+    const untilCli = new Harness({ client, nowMs: backend.nowMs() });
+    expect(await untilCli.run("events", "--since", "2h", "--until", "10m")).toBe(0);
+    expect(untilCli.stdout.split("\n").length - 1).toBe(lastSeq);
+    expect(await untilCli.run("events", "--until", "10m", "--follow")).toBe(2);
     await expect(Array.fromAsync(client.events({ past: true, since: "-1" }))).rejects.toThrow("not an event number");
   });
 

@@ -57,7 +57,7 @@ function describeFilter({ grep, since, until }: LogQuery, nowMs: number): string
 }
 
 function printLogMessage(context: CliContext, message: LogMessage, flags: LogFlags, origin: LogOrigin): void {
-  if (flags.json) return void context.process.stdout.write(`${toSafeJson(message)}\n`);
+  if (flags.json) return context.process.stdout.write(`${toSafeJson(message)}\n`);
   if (message.kind === "note")
     return printInfo(context, `davit: ${message.node === undefined ? "" : "warning: "}${message.message}`);
   const paint = paintFor(context.hasColor[message.stream] && !flags.noColor);

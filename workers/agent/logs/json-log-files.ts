@@ -17,7 +17,7 @@ export async function openLogFiles(path: string): Promise<readonly FileHandle[]>
   const filesByInode = new Map<number, FileHandle>();
   for (let number = 0; ; number++) {
     const file = await open(number === 0 ? path : `${path}.${number}`).catch(() => undefined);
-    if (file === undefined) return [...filesByInode.values()].reverse();
+    if (file === undefined) return [...filesByInode.values()].toReversed();
     // If Docker rotates the files now, one of them appears under two names.
     const { ino } = await file.stat();
     if (filesByInode.has(ino)) await file.close();
