@@ -158,7 +158,7 @@ const dashboardInvite = buildCommand<InviteFlags, [string], CliContext>({
   },
   async func({ linkExpires, json, ...tokenFlags }, name) {
     const prefix = `cannot invite '${name}'`;
-    // The API checks both too, but only after the token was created.
+    // The API also checks the link's lifetime and that the dashboard is enabled, but by then the token would exist.
     if (linkExpires > MAX_INVITATION_LIFETIME_S)
       throw new DavitError("invalid_input", `${prefix}: a link must expire within 30 days`);
     const client = await this.client();
@@ -174,7 +174,7 @@ const dashboardInvite = buildCommand<InviteFlags, [string], CliContext>({
   },
 });
 
-/** Throws `already_exists` if the token exists and the flags ask for another one. */
+/** Throws `already_exists` if the token exists and the flags ask for other rights or set a lifetime. */
 async function findOrCreateToken(
   client: DavitClient,
   name: string,

@@ -3,7 +3,7 @@
 const LOCAL_TIME = /^(?:(today|yesterday)(?: |$))?(?:([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d))?)?$/;
 
 /**
- * Returns milliseconds since 1970, or undefined if the text has another form. A day without a time means its midnight.
+ * Returns milliseconds since 1970, or undefined if the text has another form. A day without a time means 00:00.
  * A time without a day means its last occurrence, or with `afterMs` its first occurrence after that.
  */
 export function localTimeMs(text: string, nowMs: number, afterMs?: number): number | undefined {

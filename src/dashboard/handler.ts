@@ -38,7 +38,7 @@ export type Site = {
   readonly logIn: (secret: string, request: Request) => Promise<Session>;
   readonly logOut: (session: Session, request: Request) => Promise<void>;
   readonly isActive: (session: Session) => boolean;
-  /** Returns the way to the coordinator with the session's rights, or undefined if the session is not active. */
+  /** Returns the coordinator's API client with the session's rights, or undefined if the session is not active. */
   readonly upstreamOf: (session: Session) => Promise<Upstream | undefined>;
 };
 

@@ -1,5 +1,5 @@
 // Runs the server of `davit dashboard` on 127.0.0.1. A browser logs in with a one-time link, and gets the rights of the
-// command.
+// user who runs the command.
 
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { Assets } from "./assets.ts";

@@ -14,6 +14,7 @@ export async function* toBatches<Item>(
 ): AsyncGenerator<readonly Item[]> {
   const stopped = new AbortController();
   const items: Item[] = [];
+  // `changed` resolves when an item arrives or `read` ends. `taken` resolves when the consumer takes the batch.
   let changed = Promise.withResolvers<void>();
   let taken = Promise.withResolvers<void>();
   let hasEnded = false;

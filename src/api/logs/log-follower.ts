@@ -20,8 +20,8 @@ import type { ReadPositions } from "./past-lines.ts";
 /** Maximum number of logs that are followed at once. Each uses one channel of an SSH connection. */
 const MAX_FOLLOWED_TASKS = 200;
 /**
- * With `since` alone, Docker reads a log from its start. If only a few past lines were sent, that took little time, so
- * the new lines since then are among this many.
+ * With `since` alone, Docker reads a log from its start. To avoid that, the follower asks for only this many last lines
+ * if the client requested few past lines. Those are sent quickly, so fewer lines than this are written in the meantime.
  */
 const CATCH_UP_LINES = 10_000;
 

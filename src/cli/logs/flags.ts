@@ -76,6 +76,7 @@ export function readsHistory({ all, since, until, grep, task, attempt }: LogFlag
 /** Throws `invalid_input`. */
 export function toLogQuery(flags: LogFlags, nowMs: number): LogQuery {
   const { follow, tail, since, until, grep, ignoreCase, all, task, attempt } = flags;
+  // The pattern is compiled only to check that it is valid.
   if (grep !== undefined) compilePattern(grep);
   const sinceTime = since === undefined ? undefined : parseTime(since, nowMs);
   const sinceMs = sinceTime === undefined ? undefined : Date.parse(sinceTime);

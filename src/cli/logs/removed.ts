@@ -17,7 +17,7 @@ export async function findRemoved(
 ): Promise<LogTarget> {
   if (!(error instanceof DavitError) || error.code !== "not_found") throw error;
   for (const candidate of candidates) {
-    // The coordinator refuses an unknown service, and one of an earlier release refuses the request.
+    // The coordinator refuses an unknown service, and a coordinator of an earlier release refuses the whole request.
     const messages = await Array.fromAsync(client.logs({ ...candidate, all: true, last: 1 })).catch(() => []);
     if (messages.some(({ kind }) => kind === "line")) return candidate;
   }

@@ -41,7 +41,7 @@ export function selectForPrune(facts: PruneFacts, { all, force }: PruneOptions):
   }
   return {
     unused: candidates.filter(({ replaced }) => !reasons.has(replaced?.volume ?? "")),
-    // Deleting the outdated copies also clears `isForgotten`, even if there are none.
+    // `isForgotten` is set by `davit volume forget`. Deleting the outdated copies clears it, even if there are none.
     withStaleData: withOldData.filter(({ name, oldOn, isForgotten }) => (oldOn ?? isForgotten) && !reasons.has(name)),
     notes: [...reasons].map(([name, reason]) => `keeping the old data of ${name}: ${reason}`),
   };

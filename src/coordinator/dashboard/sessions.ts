@@ -1,5 +1,5 @@
 // Logs browsers in to the dashboard that the ingress serves, with a token or an invitation. Failed logins are slowed
-// down by the client's address, and written to the audit log.
+// down for each client address, and written to the audit log.
 
 import type { Backend } from "../../api/backend.ts";
 import { LoginThrottle } from "../../auth/login-throttle.ts";

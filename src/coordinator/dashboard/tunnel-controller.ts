@@ -62,7 +62,7 @@ export class DashboardTunnelController extends Controller {
     return undefined;
   }
 
-  /** Returns undefined while the dashboard is disabled or has no certificate. */
+  /** Returns undefined while the dashboard is disabled or has no certificate (`sealedPem`, which is encrypted). */
   #hostToServe(): string | undefined {
     const { state } = this.context.queue;
     const settings = dashboardOf(state);

@@ -87,7 +87,7 @@ export class NotificationController extends Controller implements NotificationBa
       if (message !== undefined) this.jobs.run(channel.id, () => this.#deliver(channel, message));
       else if (channel.kind === "ping" && mayPing) this.jobs.run(channel.id, () => this.#ping(channel));
     }
-    // While commits fail, too, the full disk is a problem of its own.
+    // If commits fail too, the full disk is already reported as a separate problem, so no error is thrown.
     if (this.#saveError !== undefined && this.#input.canCommit()) throw new Error(this.#saveError);
     return channels.length === 0 ? undefined : CHECK_INTERVAL_MS;
   }
@@ -170,7 +170,7 @@ export class NotificationController extends Controller implements NotificationBa
   /** Saves the message first, so that a crash repeats it with the same ID. */
   async #deliver(channel: NotificationChannel, message: Message): Promise<undefined> {
     await Promise.race([this.#save(), this.context.clock.sleep(SAVE_TIMEOUT_MS)]);
-    // A webhook keeps its body in every attempt, and programs can read its timestamp.
+    // A late webhook is not marked as late: its body stays the same in every attempt, and contains a timestamp.
     const marked = channel.kind === "webhook" ? message : markIfLate(message, this.#state);
     this.#record(channel, message, await this.#input.send(channel, marked));
   }

@@ -1,6 +1,6 @@
 // Defines the commands for invitations to the dashboard and for its sessions. Both are stored in the record of their
-// token, so they survive a restart of the coordinator and end with the token. They leave the token's index unchanged,
-// because a login must not make an admin's If-Match fail. Pure.
+// token, so they survive a restart of the coordinator and end with the token. The commands do not change the token's
+// `index` (its revision), because a login must not make an admin's request with `If-Match` fail. Pure.
 
 import { dashboardOf, MAX_INVITATION_LIFETIME_S } from "../model/dashboard.ts";
 import { DavitError } from "../model/errors.ts";

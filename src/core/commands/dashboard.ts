@@ -21,7 +21,7 @@ export function enableDashboard(settings: DashboardSettings): Command<undefined>
     checkSettings(state, settings);
     const changeSet = new ChangeSet();
     changeSet.change({ op: "put", kind: "cluster", record: { ...clusterOf(state), dashboard: settings } });
-    // Browsers still send their cookies to the old name, which a service may get next.
+    // Browsers still send their cookies to the old host name, which a service may use later.
     if (previous?.host !== settings.host) endAllLogins(state, changeSet);
     changeSet.event({ type: "dashboard.enabled", subject: SUBJECT, message: `dashboard enabled at ${settings.host}` });
     return changeSet.finish(undefined);

@@ -47,6 +47,7 @@ export function findCrashLoop(
   { tasks, hasEmptySlot }: { readonly tasks: readonly Task[]; readonly hasEmptySlot: boolean },
   nowMs: number,
 ): CrashLoop | undefined {
+  // A slot is the position of one replica. Failures from before an update or a forced restart (`force`) count apart.
   const slots = Map.groupBy(tasks, (task) => [task.slot, task.onlyNode, task.specVersion, task.force].join("/"));
   for (const slotTasks of slots.values()) {
     const sortedTasks = slotTasks.toSorted((a, b) => a.createdAtMs - b.createdAtMs);

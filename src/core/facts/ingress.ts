@@ -4,7 +4,10 @@ import { dashboardOf, dashboardRoute } from "../model/dashboard.ts";
 import type { IngressSpec } from "../model/ingress.ts";
 import { type State, versionKey } from "../model/world.ts";
 
-/** Returns the routes of all services and of the dashboard. `owner` names their user in messages. */
+/**
+ * Returns the routes of all services and of the dashboard. `owner` is the service's name or "the dashboard", for use in
+ * messages.
+ */
 export function allRoutes(state: State): readonly { readonly owner: string; readonly route: IngressSpec }[] {
   const dashboard = dashboardOf(state);
   const serviceRoutes = [...state.service.values()].flatMap(({ id, name, version }) =>

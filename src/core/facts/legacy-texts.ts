@@ -25,6 +25,7 @@ export function legacySupersedeCause(message: string): SupersedeCause {
   return message.startsWith("its update failed") ? "update_after_failure" : "update";
 }
 
+/** Whether the version was adopted: a restored coordinator has reconstructed it from what it found on the nodes. */
 export function isLegacyAdoption({ reason }: ServiceVersion): boolean {
   return reason === "found on the nodes when the coordinator was restored";
 }

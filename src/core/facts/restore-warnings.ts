@@ -1,5 +1,5 @@
-// Warns of a restore to a node on which the volume's services may not run. Such a restore is not refused, because the
-// user may change the constraints afterwards. Pure.
+// Warns of a restore to a node that the constraints of the volume's services exclude. Such a restore is not refused,
+// because the user may change the constraints afterwards. Pure.
 
 import type { ServiceExplainView } from "../../contract/services.ts";
 

@@ -12,7 +12,7 @@ export const LOG_TIME_LENGTH = 30;
  * format can be compared as strings.
  */
 export function toLogTime(time: string | number): string {
-  // Docker's times need at most padding. This case is separate because it occurs for each line.
+  // This is a fast path, because it runs for each line. A time from Docker only needs zeros added to its decimals.
   if (typeof time === "string" && time[19] === "." && time.endsWith("Z") && time.length <= LOG_TIME_LENGTH)
     return time.length === LOG_TIME_LENGTH ? time : `${time.slice(0, -1).padEnd(LOG_TIME_LENGTH - 1, "0")}Z`;
   // oxlint-disable-next-line no-restricted-globals -- This converts a given time and does not read the clock.

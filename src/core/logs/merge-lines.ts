@@ -5,6 +5,7 @@
 import type { AttemptLog, LineLimits } from "../protocol/log-calls.ts";
 import { toLogTime } from "./line-filter.ts";
 
+/** A log line with its time, in the format of `toLogTime`. */
 type Timed = { readonly at: string };
 
 /** A sorted sequence of lines. It is opened only when the merge reaches `notBefore`, so few are open at once. */
@@ -21,7 +22,10 @@ const START_MARGIN_MS = 60_000;
 
 type OpenSource<Line> = { readonly batches: AsyncIterator<readonly Line[]>; lines: readonly Line[] };
 
-/** Yields the lines of all logs, sorted by time and limited. */
+/**
+ * Yields the lines of all logs, sorted by time. `tail` keeps the newest lines of each task, and `last` keeps the newest
+ * lines of all tasks together.
+ */
 export async function* mergeLogs<Line extends Timed>(
   logs: readonly AttemptLog[],
   read: ReadLog<Line>,
@@ -59,7 +63,7 @@ async function newestLines<Line extends Timed>(
   return newest;
 }
 
-/** Passes the batches on, or with `last` only that many of the newest lines. */
+/** Passes the batches on. If `last` is set, it yields only that many of the newest lines. */
 export async function* limitToLast<Line>(
   batches: AsyncIterable<readonly Line[]>,
   last: number | undefined,

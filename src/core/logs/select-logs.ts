@@ -11,7 +11,7 @@ export type LogSelection = {
   readonly stack?: string;
   /** Full names. A name also selects the logs of removed services that had it. */
   readonly services?: readonly string[];
-  /** Names of a task, its ID or the start of its ID. */
+  /** Each entry is a task's name, its ID or the start of its ID. The task must match all entries. */
   readonly taskRefs: readonly string[];
   /** Run numbers start again when a job is created anew, so an existing job is also identified by its ID. */
   readonly run?: { readonly serviceId?: string; readonly number: number };
@@ -51,7 +51,10 @@ export function currentLogOf(state: State, task: Task): NodeLog | undefined {
   });
 }
 
-/** Whether the log belongs to a selected task. Containers of `davit run` are selected only by name. */
+/**
+ * Whether the log belongs to a selected task. Containers of `davit run` (their service has `oneOffOf`) are selected
+ * only if the selection names a service or a task.
+ */
 export function isOfSelectedTask(state: State, selection: LogSelection, log: NodeLog): boolean {
   const { stack, services, taskRefs, run } = selection;
   const isNamed = services !== undefined || taskRefs.length > 0;
@@ -134,6 +137,7 @@ function servicesOf(state: State, { stack }: LogSelection): readonly Service[] {
   );
 }
 
+/** A slot is the number of a replica. Tasks of global services have slot 0, so their node identifies them. */
 function slotKey({ serviceId, slot, node }: NodeLog): string {
   return `${serviceId}/${slot === 0 ? node.id : slot}`;
 }

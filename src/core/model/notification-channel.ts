@@ -10,6 +10,7 @@ export type NotificationChannel = {
   /** Unique. */
   readonly name: string;
   readonly kind: NotificationChannelKind;
+  /** "Sealed" means encrypted. */
   readonly sealedAddress: string;
   /** Webhooks only. */
   readonly sealedSigningSecret?: string;

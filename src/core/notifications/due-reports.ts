@@ -5,7 +5,10 @@
 import type { ClusterProblem } from "../../contract/status.ts";
 import { HOUR_MS, MINUTE_MS, ownDurationMs, type TrackedProblem } from "./tracked-problems.ts";
 
-/** How long a problem must last, and how long it must be gone. A failover takes much less. */
+/**
+ * How long a problem must last before it is reported, and be gone before its end is reported. A failover takes much
+ * less.
+ */
 const DEFAULT_DELAY_MS = MINUTE_MS;
 const DELAY_MS_BY_KIND: Partial<Record<ClusterProblem["kind"], number>> = {
   // These are results, which waiting does not change.
@@ -16,7 +19,7 @@ const DELAY_MS_BY_KIND: Partial<Record<ClusterProblem["kind"], number>> = {
   service_in_maintenance: HOUR_MS,
   node_agent_outdated: HOUR_MS,
 };
-/** How long a flapping problem must be gone. */
+/** How long a flapping problem must be gone before its end is reported. */
 const FLAPPING_END_DELAY_MS = 10 * MINUTE_MS;
 /** A problem that is always too short for a message is flapping if it has occurred this often. */
 const MIN_FLAPPING_OCCURRENCES = 3;
@@ -71,7 +74,7 @@ function findCauses(tracked: readonly TrackedProblem[]): ReadonlyMap<string, Tra
   return new Map(candidates.toReversed().map((entry) => [entry.problem.subject.id, entry]));
 }
 
-/** Such a problem has a cause of its own, even if its node fails as well. */
+/** A problem that has lasted without a node's failure has its own cause, even if its node then fails as well. */
 function hasLastedByItself(entry: TrackedProblem, nowMs: number): boolean {
   return entry.isPresent && ownDurationMs(entry, nowMs) >= DEFAULT_DELAY_MS;
 }

@@ -25,6 +25,7 @@ const MAX_PROBLEM_LIST_BYTES = 14_000;
 
 const PREFIX_BY_KIND = { new: "", flapping: "Flapping: ", changed: "", reminder: "Reminder: ", resolved: "Resolved: " };
 
+/** The failure causes for which the container's logs may explain the failure. */
 const CAUSES_WITH_OUTPUT: ReadonlySet<FailureCause> = new Set([
   "exit",
   "ended",
@@ -176,7 +177,7 @@ function problemUpdates({ kind: status, entry, consequences }: Report): readonly
   return [updateOf(entry), ...consequences.map((other) => ({ ...updateOf(other), causedBy: entry.problem.id }))];
 }
 
-/** Returns the first items whose texts fit into `maxBytes`, with two bytes after each. */
+/** Returns the first items whose texts fit into `maxBytes`, counting two bytes for a separator after each. */
 function takeWhileFits<Item>(
   items: readonly Item[],
   maxBytes: number,

@@ -114,6 +114,7 @@ export function recordAttempt(outbox: Outbox, attempt: Attempt, isTest = false):
     if (failure === undefined) return { channel: channel.name, state: "delivered", attempts };
     if (failure.isPartial === true)
       return { channel: channel.name, state: "delivered", attempts, error: failure.reason };
+    // `isFinal` means that the message is not sent to this channel again.
     const isFinal =
       isTest ||
       failure.isPermanent === true ||

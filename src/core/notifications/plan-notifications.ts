@@ -14,7 +14,7 @@ const GATHER_MS = 15_000;
 const MIN_MESSAGE_INTERVAL_MS = MINUTE_MS;
 
 export type NotificationState = {
-  /** The running time at the last observation. */
+  /** The time of the last observation. This clock advances only while the coordinator runs. */
   readonly nowMs: number;
   readonly tracked: readonly TrackedProblem[];
   /** Since when reports are due. */

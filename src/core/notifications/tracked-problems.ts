@@ -19,7 +19,7 @@ export type TrackedProblem = {
   readonly isPresent: boolean;
   /** Since when the problem is present or absent. Past periods in which a node caused it are left out. */
   readonly sinceMs: number;
-  /** Since when a node causes it. */
+  /** Since when a node's failure causes this problem. */
   readonly causedSinceMs?: number | undefined;
   /** The wall-clock time at which the problem began, for the text of messages. */
   readonly startedAt: string;
@@ -110,7 +110,7 @@ export function ownDurationMs({ sinceMs, causedSinceMs }: TrackedProblem, nowMs:
 function markAbsent(entry: TrackedProblem, { nowMs, now }: Observation): TrackedProblem {
   if (!entry.isPresent) return entry;
   const durationMs = ownDurationMs(entry, nowMs);
-  // An occurrence that only a node caused counts for that node.
+  // An occurrence is not recorded here if a node's failure caused all of it. It counts as that node's problem.
   const ended = durationMs > 0 ? [{ endedMs: nowMs, durationMs }] : [];
   const occurrences = [...entry.occurrences, ...ended].slice(-MAX_OCCURRENCES);
   return { ...entry, isPresent: false, sinceMs: nowMs, endedAt: now, errorSinceMs: undefined, occurrences };

@@ -46,7 +46,7 @@ function candidatesOf(world: World, service: Service, cause: FailureCause, task:
   return cause === "dependency" ? dependencyNodesOf(world, service) : [];
 }
 
-/** Returns the nodes that have the service's data, and the nodes that meet its constraints if all of them are down. */
+/** Returns the nodes that have the service's data. If all nodes that meet its constraints are down, adds those too. */
 function requiredNodesOf(world: World, service: Service, task: Task | undefined): Candidates {
   const { state } = world;
   const dataNodeIds = volumesOf(world, service, task).flatMap(({ id }) => state.volumePin.get(id)?.nodeIds ?? []);

@@ -10,7 +10,7 @@ export type StorageStatus = {
   readonly dataDir: string;
   /** The file system of the data directory. Undefined before the first measurement. */
   readonly disk: DiskSpace | undefined;
-  /** Set from a write that failed on a full disk until the store has recovered. */
+  /** The error of a write that failed because the disk was full. It stays set until the store has recovered. */
   readonly writeError: string | undefined;
 };
 

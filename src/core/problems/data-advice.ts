@@ -18,6 +18,7 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeOf, node?: string
     const at = lastUsed.find((entry) => entry.node === oldNode)?.at;
     return `davit volume use ${name} --node ${oldNode} (an old copy${at === undefined ? "" : `, last used ${ageOf(at)} ago`})`;
   });
+  // These options are better than an empty volume. `copy` is the replica, and `oldOn` names nodes with stale data.
   const better = [
     ...(copy?.at === undefined
       ? []

@@ -2,9 +2,9 @@
 
 export type DiskSpace = { readonly freeBytes: number; readonly totalBytes: number };
 
-/** A disk is low below this fraction of free space, which leaves time to act before writes fail. */
+/** davit warns if less than this fraction of a disk is free. That leaves time to act before writes fail. */
 const LOW_FRACTION = 0.15;
-/** A large disk that has this much free space is low only below LARGE_DISK_LOW_FRACTION. */
+/** If at least this much space is free, `LARGE_DISK_LOW_FRACTION` applies instead. */
 const AMPLE_FREE_BYTES = 20 * 1024 ** 3;
 const LARGE_DISK_LOW_FRACTION = 0.05;
 

@@ -29,7 +29,8 @@ const PROBLEM_BY_CONDITION = {
 
 /**
  * Returns the problems of a node. If the node is down, nothing else is reported, because its other data may be stale.
- * A drained node is under maintenance, so it has a problem only if it affects the whole cluster. `rejectedTask` comes from `findRuntimeFailures`.
+ * A drained node is under maintenance, so it has a problem only if it affects the whole cluster.
+ * `rejectedTask` is a task that the node's container runtime could not start (see `findRuntimeFailures`).
  */
 export function nodeProblems(
   node: NodeView,

@@ -1,5 +1,5 @@
-// Turns the start and end of problems into events, so that a problem of the night can still be read in the morning.
-// The subject of such an event is the problem: it has the problem's ID, and the name of the problem's own subject. Pure.
+// Turns the start and end of problems into events, so that users can read about a problem after it has ended.
+// The `subject` of such an event has the problem's ID, and the name of the affected object, such as a service. Pure.
 
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { EventDraft } from "../model/records.ts";

@@ -9,7 +9,10 @@ import { DAMAGE_ADVICE, isCurrentFailure, isRepositoryDamage, isRepositoryMissin
 import { type AgeOf, recoveryAdvice } from "./data-advice.ts";
 import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
-/** How long a kept second copy is reported. Afterwards only `davit volume ls` lists it. */
+/**
+ * davit keeps the earlier second copy if most of a volume's data was deleted or rewritten. It is reported for this
+ * long. Afterwards only `davit volume ls` lists it.
+ */
 export const KEPT_COPY_WARNING_MS = 86_400_000;
 
 const OPERATION_NOUNS = { backup: "backup", verify: "trial restore", restore: "restore" } as const;
@@ -157,6 +160,7 @@ function backupRemedy(name: string, { kind: operation, message, cause }: BackupF
   return `Remove the cause, then run davit volume backup ${operation === "verify" ? "--verify " : ""}${name}.`;
 }
 
+/** Reports what prevents backups (`obstacles`), or else the warnings of the last backup. */
 function backupSettingsProblems({ name, backup }: VolumeView): readonly ProblemDetails[] {
   const { obstacles, warnings, hasShrunk } = backup ?? {};
   const common = { severity: "warning", remedy: `Remove the cause, then run davit volume backup ${name}.` } as const;

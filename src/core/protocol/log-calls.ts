@@ -8,6 +8,7 @@ export type AttemptLog = {
   readonly serviceId: string;
   readonly stack?: string;
   readonly taskId: string;
+  /** The number of the replica, or 0 for a task of a global service. */
   readonly slot: number;
   /** The number of the job run. */
   readonly run?: number;
@@ -47,7 +48,10 @@ export type LineLimits = { readonly tail?: number; readonly last?: number };
 export type ReadLogsRequest = LineFilter &
   LineLimits & {
     readonly keys: readonly string[];
-    /** Set if `until` is the time of the list. The caller reads later lines by following, so `tail` may count them. */
+    /**
+     * Set if `until` is the `nowMs` of `ListLogsResponse`. The caller gets later lines by following the log, so the
+     * node may count them towards `tail`.
+     */
     readonly isUntilNow?: boolean;
   };
 

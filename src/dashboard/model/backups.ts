@@ -64,7 +64,7 @@ export function progressOf({ backup, transfer }: VolumeView): Activity | undefin
 
 /**
  * Returns the result of the last operation. `events` are the volume's own, oldest first. `since` is the start of the
- * newest operation that the page knows of: the result of an earlier one must not be taken for its result.
+ * newest operation that the page knows of: results from before that time are ignored.
  */
 export function resultOf({ backup }: VolumeView, events: readonly EventView[], since = ""): Activity | undefined {
   const index = events.findLastIndex(({ type }) => type in RESULTS);

@@ -88,6 +88,7 @@ const specSettings = fields<specs.ServiceSpec>({
     dependencies.flatMap(({ service, condition, required, restart }) =>
       settingsAt(`depends_on.${service}`, {
         condition,
+        // Both fields are shown only if they differ from their defaults (`required: true`, `restart: false`).
         required: required && undefined,
         restart: restart || undefined,
       }),
@@ -142,7 +143,7 @@ function describeResources({ limits, reservations }: specs.ResourceSpec): object
   };
 }
 
-/** `overriddenFields` are the times that replace those of the image's own HEALTHCHECK. */
+/** `overriddenFields` names the timing fields that replace those of the image's own HEALTHCHECK. */
 function healthSettings(health: HealthSpec, overriddenFields: readonly string[] = []): readonly Setting[] {
   const { probe } = health;
   const timing = (field: specs.HealthTimingField): number | undefined =>

@@ -1,4 +1,4 @@
-// Groups services by stack, names functions, and sums up the state of a stack. Pure.
+// Groups services by stack, chooses the display names of serverless functions, and sums up the state of a stack. Pure.
 
 import type { ServiceView } from "../../contract/services.ts";
 import { functionStackName, isFunction } from "../../core/model/function.ts";
@@ -10,7 +10,7 @@ type Workload = { readonly name: string; readonly stack?: string; readonly image
 
 export type ServiceGroup = { readonly services: readonly ServiceView[] } & (
   | { readonly kind: "stack"; readonly name: string }
-  /** The services of `davit function deploy`, whose stacks users do not know. */
+  /** The services of `davit function deploy`, whose stacks are internal and not shown to users. */
   | { readonly kind: "functions"; readonly name: "Functions" }
   | { readonly kind: "other"; readonly name: "Without a stack" }
 );

@@ -191,6 +191,7 @@ function DeployPlan({
 
 async function sendUpload(upload: Upload): Promise<DeployView> {
   const { compose, variables, files } = upload;
+  // `data` is base64, so each character holds 0.75 bytes.
   checkSize(files.reduce((sum, { data }) => sum + data.length * 0.75, new Blob([compose, variables]).size));
   return (await call({ kind: "deploy", upload: { ...upload, name: upload.name.trim() } }).result) as DeployView;
 }

@@ -1,4 +1,4 @@
-// Renders the deployments of a stack: who changed which services, with what result, and a rollback of the newest one.
+// Renders the deployments of a stack: who changed which services, and with what result. The newest can be rolled back.
 
 import type { VNode } from "preact";
 import { shortImage } from "../../cli/render/units.ts";

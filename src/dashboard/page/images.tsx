@@ -39,6 +39,7 @@ export function Images(props: PageProps): VNode {
 function UsedImages({ cluster }: PageProps): VNode {
   const [checks, setChecks] = useState<readonly ImageCheckView[]>();
   const { isBusy, failure, submit } = useSubmission();
+  // The services are grouped by the image that they use.
   const users = Map.groupBy(
     sortedByName(cluster.services.values()).filter((service) => !isFunction(service)),
     ({ image, imageDigest }) => `${shortImage(image)} ${imageDigest}`,
@@ -123,7 +124,10 @@ function storedImageStatus({ isCurrent, isComplete }: ImageView): Status {
   return isCurrent ? ["good", "current"] : ["quiet", "earlier"];
 }
 
-/** A request without a stack also removes the stacks' own entries for the same image, so the dialog names them. */
+/**
+ * Removing an image that belongs to no stack also removes each stack's own entry for that image. The dialog therefore
+ * names those stacks.
+ */
 function removeImage({ name, reference, stack, services }: ImageView, allImages: readonly ImageView[]): Change {
   const subject = shortReference(reference);
   const otherStacks = allImages.flatMap((other) =>

@@ -114,6 +114,7 @@ export function useQuery<R extends RequestRoute>(
  */
 export function useLoaded<Value>(load: () => Promise<Value>, dependencies: readonly unknown[]): QueryState<Value> {
   const request = useMemo(() => ({ load }), [...dependencies, useStore(versionStore)]);
+  // `answered` is the request that produced the current value or failure.
   const [{ answered = request, ...state }, setState] = useState<QueryState<Value> & { answered?: object }>({});
   const [queue] = useState({ last: Promise.resolve() });
   useEffect(() => {
@@ -133,8 +134,8 @@ export function useLoaded<Value>(load: () => Promise<Value>, dependencies: reado
 }
 
 /**
- * Returns the cluster's newest event, as a `refreshKey` for lists that have no stream. The many events of tasks are
- * skipped, except for the first one: it makes up for changes that came before the stream was open.
+ * Returns the cluster's newest event, as a `refreshKey` for lists that have no stream. Task events are frequent, so
+ * they are skipped. The stream's first event always counts, because it covers changes from before the stream was open.
  */
 export function useLastEvent(): unknown {
   const { items } = useStream("GET /v1/events", { last: 1 }, (previous: readonly StreamEvent[], events) =>

@@ -12,8 +12,12 @@ import { useStore } from "./store.ts";
 /** The number of lines that are loaded at first, and by each click on "Earlier lines". */
 export const PAGE_LINES = 500;
 const MAX_LIVE_LINES = 2_000;
-/** After a failure or a warning about a node, the logs are read again. The delay doubles from the first to the last. */
+/**
+ * After a failure or a warning about a node, the logs are read again. The delay starts at `first` and doubles with each
+ * retry, up to `last`.
+ */
 const RETRY_DELAY_MS = { first: 2_000, last: 60_000 };
+/** How long the notes of the previous stream stay on the page after a new stream has opened. */
 const OLD_NOTES_MS = 1_500;
 const RETRIED_CODES: ReadonlySet<Failure["code"]> = new Set(["unavailable", "timeout", "too_many", "too_large"]);
 

@@ -1,5 +1,5 @@
 // Shows the logs of a service by its name, which also works after the service was removed. The URL is #/logs/SERVICE,
-// or #/logs/SERVICE/TASK.ATTEMPT for one container, as the event of a crash links to it.
+// or #/logs/SERVICE/TASK.ATTEMPT for one container. The event of a crash links to the second form.
 
 import type { VNode } from "preact";
 import type { EventView } from "../../contract/system.ts";

@@ -64,6 +64,7 @@ function LogView({ request, isLive }: { readonly request: LogRequest; readonly i
   const state = useLogs(request, isLive);
   const [paused, setPaused] = useState<PausedView>();
   const [downloadFailure, setDownloadFailure] = useState<Failure>();
+  // `earlier` is the state of the request for earlier lines.
   const earlier = useSubmission();
   const { lines } = paused ?? state;
   const pauseView = (): void => setPaused((previous) => previous ?? { lines });

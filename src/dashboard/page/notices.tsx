@@ -18,6 +18,7 @@ const OUTPUT_LINES = 4;
 
 type Remedy = "image" | "command" | "environment" | "rollback" | "placement" | "nodes";
 
+/** The remedies for failures of the program in the container. */
 const PROGRAM_REMEDIES: readonly Remedy[] = ["environment", "image", "command", "rollback"];
 /** The buttons that the page offers for each cause. */
 const REMEDIES: Readonly<Record<FailureCause, readonly Remedy[]>> = {

@@ -6,6 +6,7 @@ import { useState } from "preact/hooks";
 type Values = Readonly<Record<string, string>>;
 type Pair = readonly [name: string, value: string];
 
+/** `proposed` is a pair that is already filled in when the form opens, and counts as a change. */
 export function PairFields({
   values,
   proposed,

@@ -1,5 +1,5 @@
-// Renders the list of secrets with their users, and the dialogs that create, change and remove one. The API never
-// returns a value, and the page does not keep one after its dialog has closed.
+// Renders the list of secrets, the services and backups that use them, and the dialogs that create, change and remove a
+// secret. The API never returns a value, and the page does not keep one after its dialog has closed.
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
@@ -102,7 +102,7 @@ const CREATE_SECRET: Change = {
   ),
   run: async (field, form) => {
     const name = field("name").trim();
-    // such a name cannot be a part of the request's path
+    // an empty name, "." and ".." cannot be a part of the request's path
     if (/^\.{0,2}$/.test(name)) throw new Error("the name needs letters or digits, such as smtp_password");
     await callApi("PUT /v1/secrets/{name}", { name, body: { data: await readValue(form) } }).catch((error: Failure) =>
       Promise.reject(

@@ -82,6 +82,7 @@ function StackPage({ cluster, name, tab }: PageProps): VNode {
   if (services.length === 0) return <NotFound description={`stack ${name}`} />;
   const routes = routesOf(services, allRoutes);
   const expiresAt = stacks.value?.find((stack) => stack.name === name)?.expiresAt;
+  // The list omits templates for per-replica volumes (`replicas`) and volumes that hold stale data (`replaced`).
   const volumes = sortedByName(cluster.volumes.values())
     .filter(({ stack, replicas, replaced }) => stack === name && replicas === undefined && replaced === undefined)
     .map((volume) => volume.name);

@@ -15,20 +15,21 @@ type TableProps<Row> = {
   /** Returns the text that the filter searches (default: the row's key). */
   readonly textOf?: (row: Row) => string;
   readonly columns: Readonly<Record<string, (row: Row) => ComponentChildren>>;
+  /** Shown if there are no rows. */
   readonly hint?: string;
   /** Set for one of many small tables on a page. */
   readonly hasNoFilter?: boolean;
 };
 
-export function Table<Row>({ itemsName: of, rows, keyOf, textOf, columns, hint, hasNoFilter }: TableProps<Row>): VNode {
-  const [filterInput, matchesFilter] = useFilter(`Filter ${of}`);
+export function Table<Row>({ itemsName, rows, keyOf, textOf, columns, hint, hasNoFilter }: TableProps<Row>): VNode {
+  const [filterInput, matchesFilter] = useFilter(`Filter ${itemsName}`);
   const matchingRows = rows.filter((row) => matchesFilter(String((textOf ?? keyOf)(row))));
   const [visibleRows, showMoreButton] = useShowMore(matchingRows, INITIAL_ROW_COUNT);
   const cells = Object.entries(columns);
   if (rows.length === 0)
     return (
       <p class="empty">
-        There are no {of}. {hint}
+        There are no {itemsName}. {hint}
       </p>
     );
   return (
@@ -41,7 +42,7 @@ export function Table<Row>({ itemsName: of, rows, keyOf, textOf, columns, hint, 
           </span>
         </div>
       )}
-      <table class="list" aria-label={of}>
+      <table class="list" aria-label={itemsName}>
         <thead>
           <tr>
             {cells.map(([title]) => (

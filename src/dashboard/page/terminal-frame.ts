@@ -7,7 +7,7 @@ export type TerminalWindow = Window & { terminal?: Terminal };
 
 const terminal = new Terminal({
   fontSize: 14,
-  // Rows clip their text, and some fonts draw the underscore below a line of height 1.
+  // With a line height of 1, the underscore of some fonts lies below its row and is cut off.
   lineHeight: 1.25,
   fontFamily: "ui-monospace, Menlo, Consolas, monospace",
   minimumContrastRatio: 4.5,

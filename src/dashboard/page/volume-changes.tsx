@@ -156,7 +156,10 @@ function RestoreTargetField({
 
 type ConstraintWarningsProps = { readonly volume: VolumeView; readonly node: string; readonly refreshKey?: string };
 
-/** Warns of each service of the volume that may not run on the node. It checks again when `refreshKey` changes. */
+/**
+ * Shows a warning for each service that uses the volume but is not allowed to run on the node. It checks again when
+ * `refreshKey` changes.
+ */
 export function ConstraintWarnings({ volume, node, refreshKey }: ConstraintWarningsProps): VNode {
   const { services = [] } = volume;
   const { value = [], failure } = useLoaded(

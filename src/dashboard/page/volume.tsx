@@ -38,7 +38,7 @@ import {
   testRestore,
 } from "./volume-changes.tsx";
 
-/** The last result is searched among this many events of the cluster. It is the most that the API allows. */
+/** The page looks for the last operation's result in this many events of the cluster. The API allows no more. */
 const SEARCHED_EVENT_COUNT = 1_000;
 
 type VolumeProps = { readonly cluster: Cluster; readonly volume: VolumeView };
@@ -131,6 +131,7 @@ function LastOperation({ cluster, volume }: VolumeProps): VNode {
   );
   const lastSeenStart = useRef("");
   lastSeenStart.current = volume.backup?.run?.since ?? lastSeenStart.current;
+  // `since` is the start of the newest known operation. Results from before that time are not shown.
   const since = [lastSeenStart.current, useStore(requestTimeStore).get(volume.id) ?? ""].sort().at(-1);
   const progress = progressOf(volume);
   const activity = progress ?? resultOf(volume, events, since);
@@ -202,6 +203,7 @@ function StaleDataTable({ cluster, volume }: VolumeProps): VNode | null {
   const replacedData = [...cluster.volumes.values()].flatMap(({ id, name, nodes: [node], replaced }): StaleData | [] =>
     replaced?.volume === volume.name ? { ref: id, description: name, node, lastUsedAt: replaced.at } : [],
   );
+  // `oldOn` names the nodes that have stale data of the volume.
   const oldCopies = (volume.oldOn ?? []).map((node): StaleData => {
     const lastUsedAt = volume.lastUsed?.find((entry) => entry.node === node)?.at;
     return { ref: volume.id, description: "the old copy", node, lastUsedAt };

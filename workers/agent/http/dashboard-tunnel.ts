@@ -27,8 +27,8 @@ export class DashboardTunnel {
   }
 
   /**
-   * Runs until the stream closes or a new tunnel replaces it. Throws `conflict` before the upgrade if the proxy does
-   * not serve the host, so an open tunnel tells the coordinator that the dashboard works on this node.
+   * Runs until the stream closes or a new tunnel replaces it. Throws `conflict` before the HTTP upgrade if the
+   * proxy does not serve the host, so an open tunnel tells the coordinator that the dashboard works on this node.
    */
   async serve(host: string, stream: Duplex): Promise<void> {
     const { socketPath, proxyGroupId, ingress } = this.#input;

@@ -91,6 +91,7 @@ async function runSearch(
 ): Promise<string | undefined> {
   const stalled = new AbortController();
   const helper = startHelper(logArchive.options, job, AbortSignal.any([disconnected, stalled.signal]));
+  // `lowerPriority` returns a function that must be called when the process has exited.
   const onExit = helper.pid === undefined ? undefined : lowerPriority?.(helper.pid);
   helper.once("close", () => onExit?.());
   const passOutputOn = async (): Promise<void> => {

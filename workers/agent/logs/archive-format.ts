@@ -13,7 +13,10 @@ const STREAM_OFFSET = LOG_TIME_LENGTH + 1;
 const TEXT_OFFSET = STREAM_OFFSET + "stdout ".length;
 /** Large chunks make a search fast. A search holds one chunk for each open file. */
 const CHUNK_BYTES = 256 * 1024;
-/** Level 3 is twice as fast as the default, and its files are about a tenth larger. A removal waits for this. */
+/**
+ * Level 3 is twice as fast as the default, and its files are about a tenth larger. Speed matters, because the removal
+ * of a container waits until its log is saved.
+ */
 const COMPRESSION_LEVEL = 3;
 
 /** Replaces the file atomically. Rejects, and leaves the file as it was, if the result would exceed `maxBytes`. */

@@ -1,5 +1,5 @@
-// Collects what is needed to read a container's log. If the OOM killer ended a function, the log gets a last line with
-// that reason, because the function cannot write it.
+// Collects what is needed to read a container's log. If the OOM killer ended a serverless function, the log gets a
+// last line with that reason, because the function cannot write it.
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { isFunction } from "../../../src/core/model/function.ts";

@@ -10,8 +10,8 @@ const CHUNK_BYTES = 256 * 1024;
 type Entry = { readonly log: string; readonly stream: string; readonly time: string };
 
 /**
- * Opens the log and its rotated files (`path.1` is the newest of those), and returns them oldest first. Returns none if
- * the log cannot be opened. Once they are open, a rotation or the container's removal does not disturb the reading.
+ * Opens the log and its rotated files (`path.1` is the newest of those), and returns them oldest first. The list is
+ * empty if the log cannot be opened. Open files stay readable after a rotation or the container's removal.
  */
 export async function openLogFiles(path: string): Promise<readonly FileHandle[]> {
   const filesByInode = new Map<number, FileHandle>();

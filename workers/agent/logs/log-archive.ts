@@ -63,7 +63,7 @@ export class LogArchive {
     }
   }
 
-  /** Deletes the logs that exceed the limits. Never rejects. Calls that wait for the same earlier call are merged. */
+  /** Deletes the logs that exceed the limits. Never rejects. All calls during a run share one further run. */
   prune(): Promise<void> {
     const { directory, readFreeBytes, clock, log } = this.options;
     this.#queuedPrune ??= this.#pruneQueue.run(async () => {

@@ -87,6 +87,7 @@ class Search {
     const { since, isUntilNow, until } = this.#job.request;
     const pattern = this.#pattern;
     // The engine applies `tail` before any filter, so it can be used only if the filter keeps the newest lines.
+    // `isUntilNow` means that `until` is the time at which the logs were listed.
     const canUseTail = tail !== undefined && pattern === undefined && (until === undefined || isUntilNow === true);
     const options = { ...(canUseTail && { tail }), ...(since !== undefined && { sinceMs: Date.parse(since) }) };
     try {

@@ -35,7 +35,7 @@ export function startHelper(
   job: HelperInput["job"],
   signal: AbortSignal,
 ): ChildProcessWithoutNullStreams {
-  // The agent's unit turns off the optimising JIT compiler, which the helper needs for speed.
+  // The agent's systemd unit turns off the optimising JIT compiler, which the helper needs for speed.
   const { BUN_JSC_useDFGJIT: _jitSetting, NOTIFY_SOCKET: _notifySocket, ...env } = process.env;
   // `detached` gives the helper a process group, by which its priority can be lowered.
   const helper = spawn(program, args, { env, detached: true });

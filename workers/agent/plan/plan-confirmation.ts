@@ -20,7 +20,8 @@ export function confirmationWaitReason(
 ): string | undefined {
   const volume = volumes.find(({ lineage, mustExist }) => mustExist && lineage !== undefined);
   if (volume === undefined || uptimeMs >= MAX_CONFIRMATION_WAIT_MS) return undefined;
-  // Each confirmation renews the task leases. So a lease of this length has time left only if one came since then.
+  // Each confirmation renews the task leases. A lease of the length below therefore has time left only if a
+  // confirmation arrived after the agent's start, or less than `EARLIER_CONFIRMATION_MS` before it.
   if (leaseLeftMs(uptimeMs + EARLIER_CONFIRMATION_MS) > 0) return undefined;
   return `waits up to ${MAX_CONFIRMATION_WAIT_MS / 1_000} s for a coordinator to confirm that ${volume.name} still has its current data on this node`;
 }

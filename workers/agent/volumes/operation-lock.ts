@@ -1,5 +1,6 @@
 // Runs one operation at a time on a staging volume, or on a volume's backups. The coordinator never starts two at once,
-// so an operation that is still running has lost its connection without noticing.
+// so if a new operation arrives while an earlier one still runs, the earlier one has lost its connection without
+// noticing.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { OperationContext } from "./operation.ts";

@@ -12,8 +12,8 @@ import { isMountedGlobally, mountsVolume } from "./volume-users.ts";
 export type EmptyStart = { readonly nodeId: NodeId; readonly volumes: readonly Volume[] };
 
 /**
- * Returns undefined if the services can start without that, or cannot start anyway. The latter is the case while
- * another of their volumes still has its data on a lost node.
+ * Returns undefined if the services can start without setting an old copy aside. Also returns undefined if they cannot
+ * start anyway, because another of their volumes still has its data on a lost node.
  */
 export function planEmptyStart(world: World, nowMs: number, volume: Volume): EmptyStart | undefined {
   const { state } = world;

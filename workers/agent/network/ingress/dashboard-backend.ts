@@ -6,7 +6,10 @@ import type { BackendPool } from "./backend-pool.ts";
 import type { ProxyRoute } from "./proxy-config.ts";
 
 export const DASHBOARD_BACKEND = "davit-dashboard";
-/** It is outside the runtime directories: the proxy cannot enter the agent's, and its own is deleted at each restart. */
+/**
+ * The socket is outside both runtime directories. The proxy cannot enter the agent's directory, and the proxy's
+ * directory is deleted at each restart.
+ */
 export const DASHBOARD_SOCKET = "/run/davit-dashboard.sock";
 /** The limit for each client address in ten seconds. Loading the page takes about ten requests. */
 const MAX_REQUESTS_PER_ADDRESS = 300;

@@ -43,7 +43,7 @@ export async function separateFolders(previousPath: string, nextPath: string): P
   await mustRunProgram(action, ["sync", "--file-system", previousPath]);
 }
 
-/** Copies that davit 0.2.0 made may lack the fractions of their times. */
+/** Copies that davit 0.2.0 made may have modification times in whole seconds, so fractions are ignored. */
 function secondsOf({ mtimeMs }: Stats): number {
   return Math.floor(mtimeMs / 1_000);
 }
