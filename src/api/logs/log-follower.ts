@@ -106,6 +106,8 @@ export class LogFollower {
     } finally {
       this.#activeTaskIds.delete(taskId);
     }
+    // The next attempt may have been reported while this stream was still open.
+    if (!request.signal.aborted) this.#followNewAttempts();
   }
 }
 
