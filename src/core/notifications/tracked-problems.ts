@@ -12,6 +12,8 @@ export const HOUR_MS = 60 * MINUTE_MS;
 const OCCURRENCE_WINDOW_MS = 30 * MINUTE_MS;
 /** Limits the size of an entry. This many occurrences are enough to detect flapping. */
 const MAX_OCCURRENCES = 20;
+/** A problem that lasts longer than this is never taken for a side effect (see `isSideEffect`). */
+const MAX_SIDE_EFFECT_MS = 15_000;
 
 export type TrackedProblem = {
   /** The problem as it was last seen. */
@@ -107,13 +109,23 @@ export function ownDurationMs({ sinceMs, causedSinceMs }: TrackedProblem, nowMs:
   return (causedSinceMs ?? nowMs) - sinceMs;
 }
 
-function markAbsent(entry: TrackedProblem, { nowMs, now }: Observation): TrackedProblem {
+function markAbsent(entry: TrackedProblem, { nowMs, now, problems }: Observation): TrackedProblem {
   if (!entry.isPresent) return entry;
   const durationMs = ownDurationMs(entry, nowMs);
   // An occurrence is not recorded here if a node's failure caused all of it. It counts as that node's problem.
-  const ended = durationMs > 0 ? [{ endedMs: nowMs, durationMs }] : [];
+  const ended =
+    durationMs > 0 && !isSideEffect(entry.problem, durationMs, problems) ? [{ endedMs: nowMs, durationMs }] : [];
   const occurrences = [...entry.occurrences, ...ended].slice(-MAX_OCCURRENCES);
   return { ...entry, isPresent: false, sinceMs: nowMs, endedAt: now, errorSinceMs: undefined, occurrences };
+}
+
+/** Whether a problem that has just ended was probably no fault of its node, so that it must not count as flapping. */
+function isSideEffect(ended: ClusterProblem, durationMs: number, currentProblems: readonly ClusterProblem[]): boolean {
+  if (durationMs > MAX_SIDE_EFFECT_MS) return false;
+  // After each start of the coordinator, all nodes are silent until they have connected.
+  if (ended.kind === "node_down") return ended.presence === "silent";
+  // When a node dies, the mesh of its peers can seem faulty until that node is known to be down.
+  return ended.kind === "node_mesh_down" && currentProblems.some(({ kind }) => kind === "node_down");
 }
 
 function dropOldHistory(entry: TrackedProblem, nowMs: number): TrackedProblem {

@@ -16,7 +16,7 @@ import { createSystemRandom } from "../../../src/system/random.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
 import { WorldModel } from "../../fakes/world-model.ts";
-import { diskLow, inMaintenance, jobFailed, nodeDown, serviceDown } from "./problem-examples.ts";
+import { diskLow, inMaintenance, jobFailed, meshDown, nodeDown, serviceDown } from "./problem-examples.ts";
 
 const MINUTE = 60;
 const HOUR = 60 * MINUTE;
@@ -271,6 +271,20 @@ describe("flapping", () => {
     );
     await notifier.run(10 * MINUTE);
     expect(notifier.titles().slice(3)).toEqual(["Resolved: service web does not run"]);
+  });
+
+  test.each([
+    ["a node is silent, as after a restart of the coordinator", nodeDown("n1", "silent"), [], 0],
+    ["a node's mesh fails because another node dies", meshDown("n1"), [nodeDown("n2", "confirmed dead")], 0],
+    ["a node is lost", nodeDown("n1"), [], 1],
+    ["a node's mesh fails while all nodes are up", meshDown("n1"), [], 1],
+  ])("only a node's own faults count as flapping (ten times for 10 s: %s)", async (_, problem, afterwards, count) => {
+    const notifier = new Notifier("ntfy");
+    for (let round = 0; round < 10; round++) {
+      await notifier.run(10, problem);
+      await notifier.run(50, ...afterwards);
+    }
+    expect(notifier.titles()).toHaveLength(count);
   });
 
   test("a problem that never lasts a minute but keeps returning is reported once, and again when it stays", async () => {

@@ -7,13 +7,17 @@ type Changes = Partial<Pick<ClusterProblem, "severity" | "summary" | "reason" | 
 
 const TEXTS = { severity: "error", reason: "the reason", remedy: "The remedy." } as const;
 
-export function nodeDown(name: string, presence: "lost" | "confirmed dead" = "lost"): ClusterProblem {
+export function nodeDown(name: string, presence: "silent" | "lost" | "confirmed dead" = "lost"): ClusterProblem {
   return problemOf(subjectOf("node", { id: name, name }), {
     ...TEXTS,
     kind: "node_down",
     summary: `is ${presence}`,
     presence,
   });
+}
+
+export function meshDown(name: string): ClusterProblem {
+  return problemOf(subjectOf("node", { id: name, name }), { ...TEXTS, kind: "node_mesh_down", summary: "has no mesh" });
 }
 
 export function diskLow(name: string): ClusterProblem {
