@@ -35,7 +35,10 @@ export type ApiDependencies = {
   readonly idempotencyCache: IdempotencyCache;
 };
 
-/** The dependencies of the views from which problems are found. The coordinator builds these views without a request. */
+/**
+ * What is needed to describe nodes, services and other objects as the API returns them. The coordinator also builds
+ * these descriptions without a request, to find the cluster's problems in them.
+ */
 export type ViewDependencies = {
   readonly backend: Pick<
     Backend,

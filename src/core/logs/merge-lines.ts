@@ -14,7 +14,7 @@ export type LineSource<Line> = {
   readonly open: () => AsyncIterable<readonly Line[]>;
 };
 
-/** Reads one log. With `tail`, it may leave out all but that many of the newest lines that pass its filter. */
+/** Reads one log. If `tail` is given, the caller needs only that many of the newest matching lines. */
 export type ReadLog<Line> = (log: AttemptLog, tail: number | undefined) => AsyncIterable<readonly Line[]>;
 
 /** Docker can record a container's start some time after its first line, especially on a busy host. */

@@ -1,6 +1,6 @@
 // Defines the record of a registry login. Types only.
 
-/** The credentials for a registry. The password is always stored encrypted ("sealed"). Key: the registry's host. */
+/** The credentials for a registry. `id` is the registry's host. The password is always stored encrypted ("sealed"). */
 export type RegistryLogin = {
   readonly id: string;
   readonly index: number;

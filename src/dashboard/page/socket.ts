@@ -4,7 +4,10 @@ import type { ResponseOf, RouteInput } from "../../contract/api.ts";
 import type { RequestRoute, Call, CallControl, Failure, StreamRoute, ServerMessage } from "../protocol.ts";
 
 const SESSION_KEY_NAME = "davit-key";
-/** True if the coordinator serves this page through the ingress. `davit dashboard` serves it over HTTP. */
+/**
+ * True for the dashboard that colleagues share, which the ingress serves over HTTPS. False for a user's local dashboard,
+ * which `davit dashboard` serves over HTTP.
+ */
 export const IS_SHARED = location.protocol === "https:";
 const CONNECTION_LOST: Failure = IS_SHARED
   ? { code: "unavailable", message: "lost the connection to the coordinator" }

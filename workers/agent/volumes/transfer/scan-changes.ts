@@ -1,7 +1,8 @@
 // Selects the files that the next `rsync` pass of a volume copy must send. The source node keeps a listing of the files
 // that it has already sent, and compares the current files with it. The comparison in `rsync` would miss a changed file
-// that keeps its size and mtime. Each listing is saved under the ID of the target node's folder that received the
-// files. `folderIds` lists the folders whose listings may be used for the comparison. `isFinal` marks the last pass,
+// that keeps its size and mtime. The target node has several folders for a volume, such as its last complete copy and
+// an unfinished one. Each folder has an ID, and the listing of the files that were sent to it is saved under that ID.
+// `folderIds` lists the folders whose listings may be used for the comparison. `isFinal` marks the last pass,
 // during which no container may write to the volume.
 
 import { createReadStream, existsSync } from "node:fs";
