@@ -125,6 +125,7 @@ describe("If-Match", () => {
       "removeNotificationChannel",
       "searchSnapshots",
       "testNotificationChannel",
+      "updateLogRetention",
     ]);
     expect(JSON.stringify(Object.values(backend.model.state).map((records) => [...records.values()]))).toBe(before);
   });
