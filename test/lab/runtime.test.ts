@@ -225,7 +225,8 @@ describe("configs and bind mounts", () => {
     await cluster.coordinator.stop();
     await lab.reboot(node);
     const filter = "davit.service=keys_box";
-    await waitUntil("it runs again", 60_000, async () => {
+    // A task with local data first waits a minute for the coordinator.
+    await waitUntil("it runs again", 150_000, async () => {
       const found = await lab.containers(node, filter).catch(() => []);
       return found.length === 1 && found[0]?.Id !== containerId;
     });
