@@ -51,7 +51,10 @@ export async function initializeState(input: {
   invariant(epoch !== undefined, "the chain contains the new epoch");
   const { state } = loaded;
   let { revision } = loaded;
-  const changes = initialRecords === undefined ? [] : await initialRecords(state);
+  const changes = [
+    ...(loaded.takeoverChanges ?? []),
+    ...(initialRecords === undefined ? [] : await initialRecords(state)),
+  ];
   if (changes.length > 0) {
     const commit = { epoch: epoch.epoch, atMs: clock.nowMs(), changes, preconditions: [], events: [], audit: [] };
     ({ revision } = await store.commit(commit));
@@ -80,9 +83,9 @@ export type AssembledCoordinator = {
 };
 
 export function assembleCoordinator(ports: CoordinatorPorts): AssembledCoordinator {
-  const { queue, epoch, clock, signerOf, verifierOf, newIssuerKey } = ports;
+  const { queue, epoch, clock, signerOf, verifierOf, newIssuerKey, confirmPrimary } = ports;
   const { signer, ...signers } = signersOf(() => queue.state, signerOf);
-  const trust = createTrust({ cluster: clusterOf(queue.state), epoch, clock, verifierOf, ...signers });
+  const trust = createTrust({ cluster: clusterOf(queue.state), epoch, clock, verifierOf, confirmPrimary, ...signers });
   const coordinator = new Coordinator({ ...ports, reconnectMs: nextReconnectMs, trust });
   const controllers = [...coordinator.controllers, new KeyRotationController(coordinator.context, newIssuerKey)];
   return { coordinator, trust, signer, controllers };

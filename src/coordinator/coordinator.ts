@@ -13,6 +13,7 @@ import type { Clock } from "../ports/clock.ts";
 import type { Hasher } from "../ports/hasher.ts";
 import type { Log } from "../ports/log.ts";
 import type { AgentDialer } from "../ports/node-session.ts";
+import type { ConfirmPrimary } from "../ports/pair.ts";
 import type { Random } from "../ports/random.ts";
 import { commandContextFactory } from "./backend.ts";
 import type { CommitQueue } from "./commit-queue.ts";
@@ -47,6 +48,7 @@ export type CoordinatorInput = {
   readonly dialer: AgentDialer<Node>;
   readonly reconnectMs: ReconnectPolicy;
   readonly trust: Trust;
+  readonly confirmPrimary?: ConfirmPrimary | undefined;
   readonly unseal: (sealed: string) => string;
   /** Called if this coordinator must exit because most agents have accepted another coordinator. */
   readonly fatal: (error: DavitError) => void;
@@ -330,6 +332,7 @@ export class Coordinator {
         clock,
         chain,
         trust,
+        confirmPrimary: this.#input.confirmPrimary,
         log: log.with({ part: "session" }),
         events: this.#sessionEvents(),
         keptImages: () => keptImages(queue.state),

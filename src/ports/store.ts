@@ -34,6 +34,8 @@ export type LoadedState = {
   readonly chain: EpochChain;
   /** Small persistent values by name, such as the longest lease granted. */
   readonly settings: ReadonlyMap<string, string>;
+  /** Changes that a standby must commit first when it has taken over. */
+  readonly takeoverChanges?: readonly Change[];
 };
 
 export interface Store {

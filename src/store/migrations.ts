@@ -14,6 +14,7 @@ import volumeTransfers from "../../migrations/0011_volume_transfers.sql" with { 
 import volumeBackups from "../../migrations/0012_volume_backups.sql" with { type: "text" };
 import volumeCopies from "../../migrations/0013_volume_copies.sql" with { type: "text" };
 import images from "../../migrations/0014_images.sql" with { type: "text" };
+import pair from "../../migrations/0015_pair.sql" with { type: "text" };
 
 export type Migration = { readonly version: number; readonly name: string; readonly sql: string };
 
@@ -31,4 +32,5 @@ export const MIGRATIONS: readonly Migration[] = [
   { version: 12, name: "volume-backups", sql: volumeBackups },
   { version: 13, name: "volume-copies", sql: volumeCopies },
   { version: 14, name: "images", sql: images },
+  { version: 15, name: "pair", sql: pair },
 ];

@@ -7,9 +7,11 @@ import type { EpochChain } from "../core/model/lease.ts";
 import type { RecordKind } from "../core/model/records.ts";
 import { emptyState } from "../core/model/world.ts";
 import type { Clock } from "../ports/clock.ts";
-import type { CommitResult, LoadedState, Store } from "../ports/store.ts";
+import { MEMBER_RECORD_KINDS, type MemberStore, type RecordedWrite } from "../ports/pair.ts";
+import type { CommitResult, LoadedState } from "../ports/store.ts";
 import type { AuditEntry } from "../core/model/records.ts";
 import type { DatabaseSnapshot, StoreCall, StoreReply } from "./messages.ts";
+import { MIGRATIONS } from "./migrations.ts";
 
 type LoadedRows = {
   readonly records: readonly (readonly [RecordKind, readonly { readonly id: string }[]])[];
@@ -22,7 +24,7 @@ type LoadedRows = {
  * An open database. `pragmas` holds the settings that the connection reported on opening; `synchronous` 2 means FULL.
  */
 export type OpenedStore = {
-  readonly store: Store;
+  readonly store: MemberStore;
   /**
    * Returns a snapshot of the database. The snapshot is complete without a write-ahead log. Taking it blocks writes for
    * a few milliseconds.
@@ -45,6 +47,8 @@ export async function openStore(input: {
   readonly clock: Pick<Clock, "nowMs">;
   /** Allows opening a database whose write-ahead log is missing. The changes that were in the log are lost. */
   readonly allowLostChanges?: boolean;
+  /** Leaves the database of a primary or a standby unmigrated, until `store.migrate` is called. */
+  readonly isMember?: boolean;
 }): Promise<OpenedStore> {
   try {
     mkdirSync(input.dataDir, { recursive: true, mode: 0o700 });
@@ -55,13 +59,14 @@ export async function openStore(input: {
     });
   }
   const worker = new StoreWorker();
-  const { dataDir, allowLostChanges = false } = input;
+  const { dataDir, allowLostChanges = false, isMember = false } = input;
   try {
-    const pragmas = await worker.call<OpenedStore["pragmas"]>({ call: "open", dataDir, allowLostChanges });
+    const pragmas = await worker.call<OpenedStore["pragmas"]>({ call: "open", dataDir, allowLostChanges, isMember });
+    const store = createStore(worker, input.clock);
     return {
-      store: createStore(worker, input.clock),
+      store,
       snapshot: () => worker.call({ call: "snapshot" }),
-      adoptEpochs: (epochs) => worker.call({ call: "adoptEpochs", epochs, atMs: input.clock.nowMs() }),
+      adoptEpochs: (epochs) => store.adoptEpochs(epochs),
       pragmas,
     };
   } catch (error) {
@@ -96,7 +101,7 @@ async function callInTemporaryWorker<Value>(call: StoreCall): Promise<Value> {
   }
 }
 
-function createStore(worker: StoreWorker, clock: Pick<Clock, "nowMs">): Store {
+function createStore(worker: StoreWorker, clock: Pick<Clock, "nowMs">): MemberStore {
   return {
     load: async () => toLoaded(await worker.call<LoadedRows>({ call: "load" })),
     beginEpoch: (next) => worker.call({ call: "beginEpoch", next, atMs: clock.nowMs() }),
@@ -105,6 +110,19 @@ function createStore(worker: StoreWorker, clock: Pick<Clock, "nowMs">): Store {
     events: (sinceSeq, limit) => worker.call({ call: "events", sinceSeq, limit }),
     audit: (sinceSeq, limit) => worker.call<readonly AuditEntry[]>({ call: "audit", sinceSeq, limit }),
     recordRefusals: (epoch, refusals) => worker.call({ call: "recordRefusals", epoch, refusals }),
+    newestSchema: MIGRATIONS.at(-1)?.version ?? 0,
+    head: () => worker.call({ call: "head" }),
+    loadForMember: async () => toLoaded(await worker.call<LoadedRows>({ call: "load", kinds: MEMBER_RECORD_KINDS })),
+    onWrite: (listener) => void (worker.onWrite = listener),
+    putRow: (row) => worker.call({ call: "putRow", row }),
+    adoptEpochs: (epochs) => worker.call({ call: "adoptEpochs", epochs, atMs: clock.nowMs() }),
+    migrate: () => worker.call({ call: "migrate" }),
+    replay: (texts) => worker.call({ call: "replay", texts }),
+    copy: () => worker.call({ call: "copy" }),
+    install: (text, keepsOld) => worker.call({ call: "install", text, keepsOld, atMs: clock.nowMs() }),
+    testDisk: () => worker.call({ call: "testDisk" }),
+    readFile: (name) => worker.call({ call: "readFile", name }),
+    writeFile: (name, text) => worker.call({ call: "writeFile", name, text }),
     close: async () => {
       try {
         await worker.call({ call: "close" });
@@ -137,6 +155,7 @@ class StoreWorker {
   readonly #worker = new Worker(workerUrl());
   readonly #pending = new Map<number, PendingCall>();
   #nextId = 1;
+  onWrite: (write: RecordedWrite) => void = () => {};
 
   constructor() {
     this.#worker.onmessage = (event: MessageEvent<StoreReply>) => this.#handleReply(event.data);
@@ -159,6 +178,7 @@ class StoreWorker {
   #handleReply(reply: StoreReply): void {
     const pending = this.#pending.get(reply.id);
     this.#pending.delete(reply.id);
+    if (reply.write !== undefined) this.onWrite(reply.write);
     if (pending === undefined) return;
     if (reply.ok) pending.resolve(reply.value as never);
     else {

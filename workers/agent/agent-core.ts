@@ -6,6 +6,7 @@ import { reasonOf } from "../../src/core/model/errors.ts";
 import type { TaskStatus } from "../../src/core/model/records.ts";
 import { STATE_BACKUPS_FOLDER } from "../../src/core/model/state-backup.ts";
 import type { Welcome } from "../../src/core/protocol/frames.ts";
+import type { VoteBox } from "../../src/core/pair/vote-box.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import type { Log } from "../../src/ports/log.ts";
 import type { Verifier } from "../../src/ports/signer.ts";
@@ -29,6 +30,7 @@ import { EpochStore } from "./session/epoch-store.ts";
 import { type IssuerKeys, IssuerTime } from "./session/issuer.ts";
 import { LeaseStore } from "./session/lease-store.ts";
 import type { AgentStream, OpenSession, SessionShared } from "./session/shared.ts";
+import { createVoteBox } from "./session/witness.ts";
 import { EngineOutage } from "./tasks/engine-outage.ts";
 import { EngineView } from "./tasks/engine-view.ts";
 import { EngineWatch, type EngineWorker } from "./tasks/engine-watch.ts";
@@ -61,6 +63,7 @@ export class AgentCore implements SessionShared {
   /** The issuer is the coordinator, which issues the tokens that this agent verifies. */
   readonly issuerKeys: IssuerKeys;
   readonly issuerTime: IssuerTime;
+  readonly votes: VoteBox;
   readonly epochs: EpochStore;
   readonly lease: LeaseStore;
   readonly assignments: AssignmentStore;
@@ -93,6 +96,7 @@ export class AgentCore implements SessionShared {
     this.issuerKeys = ports.issuerKeys;
     this.issuerTime = new IssuerTime(ports.clock);
     this.epochs = loaded.epochs;
+    this.votes = createVoteBox(ports.disk, () => this.newNonce());
     this.lease = loaded.lease;
     this.assignments = loaded.assignments;
     this.routes = loaded.routes;

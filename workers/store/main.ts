@@ -1,7 +1,9 @@
 // The entry point of the store's worker thread. Handles the requests from src/store/open.ts one at a time, in order.
 
 import { DavitError, DiskFullError } from "../../src/core/model/errors.ts";
-import type { StoreReply, StoreRequest } from "../../src/store/messages.ts";
+import type { RecordedWrite } from "../../src/ports/pair.ts";
+import type { StoreReply, StoreRequest, StoreResult } from "../../src/store/messages.ts";
+import { readSmallFile, testDisk, writeSmallFile } from "./member-files.ts";
 import { replaceData } from "./replace-data.ts";
 import { storageError } from "./storage-error.ts";
 import { StoreDatabase, downgradeDatabase } from "./store-database.ts";
@@ -10,20 +12,24 @@ declare const self: Worker;
 
 let database: StoreDatabase | undefined;
 let path = "the database";
+let dataDir = "";
 
 self.onmessage = (event: MessageEvent<StoreRequest>) => {
   const request = event.data;
-  self.postMessage(handleRequest(request));
+  let recorded: { readonly write?: RecordedWrite } = {};
+  if (database !== undefined) database.onWrite = (write) => void (recorded = { write });
+  const result = handleRequest(request);
+  self.postMessage({ id: request.id, ...result, ...recorded } satisfies StoreReply);
 };
 
-function handleRequest(request: StoreRequest): StoreReply {
+function handleRequest(request: StoreRequest): StoreResult {
   try {
-    return { id: request.id, ok: true, value: run(request) };
+    return { ok: true, value: run(request) };
   } catch (thrown) {
     const error = storageError(thrown, path);
     const { code, message, hint } = error;
     const isDiskFull = error instanceof DiskFullError;
-    return { id: request.id, ok: false, code, message, isDiskFull, ...(hint === undefined ? {} : { hint }) };
+    return { ok: false, code, message, isDiskFull, ...(hint === undefined ? {} : { hint }) };
   }
 }
 
@@ -31,7 +37,8 @@ function handleRequest(request: StoreRequest): StoreReply {
 function run(request: StoreRequest): unknown {
   if (request.call === "open") {
     path = `${request.dataDir}/davit.db`;
-    database = new StoreDatabase(request.dataDir, request.allowLostChanges);
+    ({ dataDir } = request);
+    database = new StoreDatabase(dataDir, request.allowLostChanges, request.isMember);
     return database.pragmas();
   }
   if (request.call === "downgrade") return downgradeDatabase(request.dataDir, request.toVersion);
@@ -39,7 +46,7 @@ function run(request: StoreRequest): unknown {
   if (database === undefined) throw new DavitError("internal", "cannot use the store: it is not open");
   switch (request.call) {
     case "load":
-      return database.load();
+      return database.load(request.kinds);
     case "beginEpoch":
       return database.beginEpoch(request.next, request.atMs);
     case "adoptEpochs":
@@ -56,6 +63,24 @@ function run(request: StoreRequest): unknown {
       return database.recordRefusals(request.epoch, request.refusals);
     case "snapshot":
       return database.snapshot();
+    case "head":
+      return database.head();
+    case "putRow":
+      return database.putRow(request.row);
+    case "migrate":
+      return database.migrate();
+    case "replay":
+      return database.replay(request.texts);
+    case "copy":
+      return database.copy();
+    case "install":
+      return database.install(request.text, request.keepsOld, request.atMs);
+    case "testDisk":
+      return testDisk(dataDir);
+    case "readFile":
+      return readSmallFile(dataDir, request.name);
+    case "writeFile":
+      return writeSmallFile(dataDir, request.name, request.text);
     case "close":
       database.close();
       database = undefined;

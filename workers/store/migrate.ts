@@ -76,7 +76,7 @@ export function migrateBack(
  * Returns the versions applied to the database, in order. Throws `storage_failed` if an applied migration is missing
  * from `migrations` or differs from it.
  */
-function appliedVersions(database: Database, migrations: readonly Migration[]): readonly number[] {
+export function appliedVersions(database: Database, migrations: readonly Migration[]): readonly number[] {
   database.exec(CREATE_MIGRATION_TABLE);
   const applied = database
     .query<{ version: number; hash: string }, []>("SELECT version, hash FROM migration ORDER BY version")

@@ -16,7 +16,7 @@ import type { LoadedState, Store } from "../../ports/store.ts";
 import { createKeyPair } from "../../ssh/key-pair.ts";
 
 /** The number of recent epochs that are sent to agents. If a node has missed more epochs, it must be joined again. */
-const MAX_EPOCHS_SENT = 1_000;
+export const MAX_EPOCHS_SENT = 1_000;
 
 /** Appends a new epoch to the stored chain, and returns the part of the chain that is sent to agents. */
 export async function beginEpoch(store: Store, loaded: LoadedState, random: Random): Promise<EpochChain> {

@@ -6,6 +6,7 @@ import type { Epoch } from "../../core/model/lease.ts";
 import type { Cluster, IssuerKey, Node } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
 import type { Clock } from "../../ports/clock.ts";
+import type { ConfirmPrimary } from "../../ports/pair.ts";
 import type { Signer, Verifier } from "../../ports/signer.ts";
 import type { SessionTrust } from "../sessions/node-session.ts";
 
@@ -28,6 +29,7 @@ export type TrustInput = {
   readonly verifierOf: (publicJwk: string) => Verifier;
   /** Returns the public keys (JWK text) of the cluster's signing keys. */
   readonly issuerKeys: () => readonly string[];
+  readonly confirmPrimary?: ConfirmPrimary | undefined;
 };
 
 export type Trust = SessionTrust & {
@@ -80,10 +82,12 @@ export function createTrust(input: TrustInput): Trust {
       ...(challenge === undefined ? {} : { challenge }),
     });
   };
+  const signAsPrimary: typeof sign = (...request) =>
+    input.confirmPrimary?.()?.then(() => sign(...request)) ?? sign(...request);
   return {
-    openToken: (node, challenge, trustedKeyIds) => sign(node, "agent:work", challenge, trustedKeyIds),
+    openToken: (node, challenge, trustedKeyIds) => signAsPrimary(node, "agent:work", challenge, trustedKeyIds),
     storedStateToken: (node, challenge, trustedKeyIds) => sign(node, "agent:held", challenge, trustedKeyIds),
-    agentToken: (node, scope) => sign(node, scope),
+    agentToken: (node, scope) => signAsPrimary(node, scope),
     issuerKeys: input.issuerKeys,
     checkWelcome: async (node, token, challenge) => {
       const claims = await input.verifierOf(node.agentKey).verify(token);

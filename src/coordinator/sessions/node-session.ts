@@ -22,6 +22,7 @@ import {
 import type { Clock } from "../../ports/clock.ts";
 import type { Log } from "../../ports/log.ts";
 import type { ControlStream } from "../../ports/node-session.ts";
+import type { ConfirmPrimary } from "../../ports/pair.ts";
 import { type RoutesUpdateCache, type RoutesSnapshot, RoutesSender } from "../documents/routes-sender.ts";
 import { AssignmentSender } from "../documents/assignment-sender.ts";
 import { HandshakeReader } from "./handshake-reader.ts";
@@ -63,6 +64,7 @@ export type SessionContext = {
   readonly clock: Clock;
   readonly log: Log;
   readonly trust: SessionTrust;
+  readonly confirmPrimary?: ConfirmPrimary | undefined;
   readonly chain: EpochChain;
   readonly events: SessionEvents;
   /** Returns a new random nonce for the agent to sign. */
@@ -191,7 +193,7 @@ export class NodeSession {
     const { id } = this.node;
     switch (frame.type) {
       case "heartbeat":
-        return this.#renewLease(frame.seq);
+        return this.#handleHeartbeat(frame.seq);
       case "taskStatus":
         return events.onTaskStatuses(id, frame);
       case "node":
@@ -227,16 +229,27 @@ export class NodeSession {
     }
   }
 
+  /** A primary that its standby has replaced must renew no lease, even if its own clock stood still. */
+  #handleHeartbeat(seq: number): void {
+    const { events, confirmPrimary } = this.#context;
+    // The lease starts now, before the renewal is sent.
+    events.onHeartbeat(this.node.id);
+    const confirmed = confirmPrimary?.();
+    if (confirmed === undefined) return this.#renewLease(seq);
+    confirmed.then(
+      () => this.#renewLease(seq),
+      (error: unknown) => this.close(reasonOf(error)),
+    );
+  }
+
   /**
    * Responds to a heartbeat with a lease renewal. Its `assignmentsVersion` field is the version of the assignments that
    * the agent must have.
    */
   #renewLease(seq: number): void {
-    const { clock, chain, events } = this.#context;
+    const { clock, chain } = this.#context;
     const currentEpoch = chain.at(-1);
     if (currentEpoch === undefined) return;
-    // The lease starts now, before the renewal is sent.
-    events.onHeartbeat(this.node.id);
     const assignmentsVersion = this.#assignments?.target;
     this.#stream.send({
       type: "leaseRenewal",

@@ -9,6 +9,7 @@ import type { NodeStatus, TaskStatus } from "../model/records.ts";
 import type { RoutesDelta } from "../model/routes.ts";
 import type { AssignmentsDelta, DocumentVersion } from "../model/assignments.ts";
 import type { NodeMetrics } from "../model/world.ts";
+import type { StoredVote, VoteAction } from "../pair/vote-box.ts";
 
 /**
  * The protocol version of this build. It increases with each feature that older agents would misread (see
@@ -72,7 +73,22 @@ export type Challenge = {
   readonly knownKeys?: readonly string[];
   /** Set if the agent can report its stored state (see StoredStateRequest). Older agents omit it. */
   readonly canReportStoredState?: true;
+  /** Set if the agent can be the witness of a pair (see VoteRequest). Older agents omit it. */
+  readonly canWitness?: true;
 };
+
+/**
+ * Asks the agent as the witness of a pair. A member sends this instead of `open`, any number of times, and no epoch
+ * changes. `token` is a JWT with aud = node ID, the scope `agent:vote` and a `challenge` claim.
+ */
+export type VoteRequest = {
+  readonly type: "voteRequest";
+  readonly seq: number;
+  readonly token: string;
+  readonly action: VoteAction;
+};
+/** The vote after the action. It is absent if the witness does not know it. */
+export type VoteReply = { readonly type: "vote"; readonly seq: number; readonly vote?: StoredVote };
 
 /**
  * Requests the node's stored state without changing it. A coordinator that is being restored from a backup sends this
@@ -253,10 +269,12 @@ export type AgentFrame =
   | ShuttingDownFrame
   | ConfigRequest
   | KeptImagesRequest
-  | StoredStatePart;
+  | StoredStatePart
+  | VoteReply;
 export type CoordinatorFrame =
   | OpenFrame
   | StoredStateRequest
+  | VoteRequest
   | RefuseFrame
   | LeaseRenewal
   | AssignmentsFrame

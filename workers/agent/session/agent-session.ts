@@ -8,19 +8,21 @@ import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type { RoutesDelta } from "../../../src/core/model/routes.ts";
 import type { AssignmentsDelta } from "../../../src/core/model/assignments.ts";
 import {
-  type StoredStateRequest,
+  type AgentFrame,
   type CoordinatorFrame,
   type LeaseRenewal,
   type OpenFrame,
   HANDSHAKE_VERSION,
   type RefuseFrame,
   type RoutesFrame,
+  type VoteRequest,
 } from "../../../src/core/protocol/frames.ts";
 import type { Timer } from "../../../src/ports/clock.ts";
 import { ConfigFetcher } from "../state/config-fetcher.ts";
 import { checkHandshakeToken } from "./check-token.ts";
 import { StateReporter } from "./state-reporter.ts";
 import type { AgentStream, OpenSession, SessionShared } from "./shared.ts";
+import { checkVoteToken } from "./witness.ts";
 
 /**
  * The minimum interval between "taskStatus" frames. The first change is sent immediately, and later ones are batched.
@@ -66,6 +68,7 @@ export class AgentSession implements OpenSession {
       nonce: this.#nonce,
       knownKeys: shared.issuerKeys.ids,
       canReportStoredState: true,
+      canWitness: true,
     });
   }
 
@@ -141,7 +144,9 @@ export class AgentSession implements OpenSession {
       case "open":
         return this.#open(frame);
       case "storedStateRequest":
-        return this.#sendStateReport(frame);
+        return this.#answerWithoutSession(() => this.#stateReporter.readPart(frame.token, frame.offset));
+      case "voteRequest":
+        return this.#answerVoteRequest(frame);
       case "assignments":
         return this.#handleAssignments(frame.delta);
       case "routes":
@@ -162,17 +167,28 @@ export class AgentSession implements OpenSession {
     }
   }
 
+  /** A failing disk is not the member's fault, so it closes the stream without a refusal. */
+  async #answerVoteRequest({ seq, token, action }: VoteRequest): Promise<void> {
+    await this.#answerWithoutSession(async () => {
+      await checkVoteToken(this.#shared, token, this.#nonce);
+      return undefined;
+    });
+    if (this.#isClosed) return;
+    const vote = await this.#shared.votes.run(action);
+    if (!this.#isClosed) this.#stream.send({ type: "vote", seq, ...(vote === undefined ? {} : { vote }) });
+  }
+
   /**
-   * Sends one chunk of the report on this node's stored state, which a coordinator requests during a restore. This
-   * happens before the session is opened.
+   * Answers a request that comes instead of `open`: from a coordinator that is being restored, or from a member of a
+   * pair. Each such request restarts the handshake's timeout.
    */
-  async #sendStateReport({ token, offset }: StoredStateRequest): Promise<void> {
+  async #answerWithoutSession(answer: () => Promise<AgentFrame | undefined>): Promise<void> {
     if (this.#isOpen) return this.refuse("protocol", "the session is open already");
     this.#handshakeTimer.cancel();
     this.#handshakeTimer = this.#startHandshakeTimer();
     try {
-      const part = await this.#stateReporter.readPart(token, offset);
-      if (!this.#isClosed) this.#stream.send(part);
+      const frame = await answer();
+      if (!this.#isClosed && frame !== undefined) this.#stream.send(frame);
     } catch (error) {
       this.refuse("unauthenticated", reasonOf(error));
     }

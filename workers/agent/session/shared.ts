@@ -2,6 +2,7 @@
 // sessions share. AgentCore and the Unix socket adapter implement them, and so can the simulator.
 
 import type { TaskStatus } from "../../../src/core/model/records.ts";
+import type { VoteBox } from "../../../src/core/pair/vote-box.ts";
 import type { AgentFrame, CoordinatorFrame, RefuseFrame, Welcome } from "../../../src/core/protocol/frames.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
@@ -42,6 +43,8 @@ export interface SessionShared {
   readonly log: Log;
   readonly verifier: Verifier;
   readonly epochs: EpochStore;
+  /** The votes that this node keeps as the witness of a pair. */
+  readonly votes: VoteBox;
   readonly lease: LeaseStore;
   readonly assignments: AssignmentStore;
   readonly routes: RoutesStore;

@@ -1,0 +1,100 @@
+// Sends requests over a stream, one at a time, and waits for the reply to each. It connects when a request needs it,
+// and closes a stream whose reply is late. The primary talks to the standby this way, and both talk to the witness.
+
+import { DavitError } from "../../core/model/errors.ts";
+import { SerialQueue } from "../../core/model/serial-queue.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { PeerStream } from "../../ports/pair.ts";
+
+/** One open stream. */
+export class Exchange<Out, In> {
+  readonly #stream: PeerStream<Out, In>;
+  readonly #clock: Clock;
+  #received: In[] = [];
+  #wake = (): void => undefined;
+  #closeReason: string | undefined;
+
+  constructor(stream: PeerStream<Out, In>, clock: Clock) {
+    this.#stream = stream;
+    this.#clock = clock;
+    stream.onClose((reason) => this.#markClosed(reason));
+    stream.onFrame((message) => {
+      // Only the newest messages can matter, and nobody may fill the memory with others.
+      this.#received = [...this.#received.slice(-3), message];
+      this.#wake();
+    });
+  }
+
+  get isOpen(): boolean {
+    return this.#closeReason === undefined;
+  }
+
+  send(message: Out): void {
+    if (this.isOpen) this.#stream.send(message);
+  }
+
+  /** Resolves with the next message that matches, and drops earlier ones. Rejects with `unavailable`. */
+  async next(matches: (message: In) => boolean, timeoutMs: number): Promise<In> {
+    const timer = this.#clock.after(timeoutMs, () => this.close(`no answer within ${timeoutMs / 1_000} s`));
+    try {
+      for (;;) {
+        const found = this.#received.splice(0).find(matches);
+        if (found !== undefined) return found;
+        if (this.#closeReason !== undefined) throw new DavitError("unavailable", this.#closeReason);
+        await new Promise<void>((resolve) => (this.#wake = resolve));
+      }
+    } finally {
+      timer.cancel();
+    }
+  }
+
+  close(reason: string): void {
+    if (!this.isOpen) return;
+    this.#markClosed(reason);
+    this.#stream.close(reason);
+  }
+
+  #markClosed(reason: string): void {
+    this.#closeReason ??= reason;
+    this.#wake();
+  }
+}
+
+export class Channel<Out, In extends object> {
+  readonly #open: () => Promise<Exchange<Out, In>>;
+  readonly #queue = new SerialQueue();
+  #exchange: Exchange<Out, In> | undefined;
+  #seq = 0;
+  #endReason: string | undefined;
+
+  constructor(open: () => Promise<Exchange<Out, In>>) {
+    this.#open = open;
+  }
+
+  /** `request` is called right before sending. The timeout does not include the time to connect. */
+  call(request: (seq: number) => Out, timeoutMs: number): Promise<In> {
+    return this.#queue.run(async () => {
+      if (this.#endReason === undefined && this.#exchange?.isOpen !== true) this.#exchange = await this.#open();
+      const exchange = this.#exchange;
+      if (this.#endReason !== undefined || exchange === undefined) {
+        this.disconnect("no longer needed");
+        throw new DavitError("unavailable", this.#endReason ?? "not connected");
+      }
+      const seq = ++this.#seq;
+      exchange.send(request(seq));
+      // A message without a number is a refusal.
+      return await exchange.next((reply) => !("seq" in reply) || reply.seq === seq, timeoutMs);
+    });
+  }
+
+  /** Closes the stream. The next call opens another. */
+  disconnect(reason: string): void {
+    this.#exchange?.close(reason);
+  }
+
+  /** Closes the stream for good. */
+  end(reason: string): void {
+    this.#endReason = reason;
+    this.disconnect(reason);
+  }
+}

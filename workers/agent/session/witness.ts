@@ -1,0 +1,20 @@
+// Lets the agent be the witness of a pair (a primary coordinator and its standby). The witness only breaks ties: it
+// keeps votes on its disk, and learns nothing about the cluster.
+
+import { checkClaims } from "../../../src/auth/claims.ts";
+import { VoteBox, VOTES_FILE } from "../../../src/core/pair/vote-box.ts";
+import type { AgentDisk } from "../state/disk.ts";
+import type { SessionShared } from "./shared.ts";
+
+export function createVoteBox(disk: AgentDisk, newId: () => string): VoteBox {
+  return new VoteBox({ read: () => disk.read(VOTES_FILE), write: (text) => disk.write(VOTES_FILE, text), newId });
+}
+
+/** Rejects with `unauthenticated` or `forbidden` unless the cluster's key signed the token for this connection. */
+export async function checkVoteToken(
+  { verifier, nodeId }: SessionShared,
+  token: string,
+  challenge: string,
+): Promise<void> {
+  checkClaims(await verifier.verify(token), { audience: nodeId, scope: "agent:vote", challenge });
+}

@@ -1,0 +1,96 @@
+// Writes the files that a member of a pair has beside its database: a copy from the primary, the database that a
+// takeover has overruled, and a few small files that are not replicated.
+
+import { Database } from "bun:sqlite";
+import { copyFileSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { DavitError } from "../../src/core/model/errors.ts";
+import { MIGRATIONS } from "../../src/store/migrations.ts";
+import { appliedVersions } from "./migrate.ts";
+import { syncPath } from "./private-files.ts";
+
+/** A disk writes one sector atomically. */
+const SECTOR_BYTES = 512;
+/** More than a file system keeps inside an inode, and about what one transaction needs. */
+const TEST_WRITE_BYTES = 16 * 1024;
+
+export function readSmallFile(dataDir: string, name: string): string | undefined {
+  const path = join(dataDir, name);
+  return existsSync(path) ? readFileSync(path, "utf8") : undefined;
+}
+
+/**
+ * Writes a JSON file atomically. On a full disk, it overwrites the file's one sector in place, so that the primary can
+ * still give its vote to the standby.
+ */
+export function writeSmallFile(dataDir: string, name: string, json: string): void {
+  const path = join(dataDir, name);
+  const text = json.padEnd(SECTOR_BYTES);
+  try {
+    writeSynced(`${path}.new`, text);
+    renameSync(`${path}.new`, path);
+  } catch (error) {
+    const isFull = (error as NodeJS.ErrnoException).code === "ENOSPC";
+    if (!isFull || text.length > SECTOR_BYTES || !existsSync(path)) throw error;
+    writeSynced(path, text, "r+");
+  }
+  syncPath(dataDir);
+}
+
+export function testDisk(dataDir: string): void {
+  const path = join(dataDir, "disk-test");
+  try {
+    writeSynced(path, "x".repeat(TEST_WRITE_BYTES));
+  } finally {
+    rmSync(path, { force: true });
+  }
+}
+
+/** Saves a copy of a database beside `path`, and returns its path. Throws unless this davit can open it. */
+export function stageCopy(path: string, bytes: Uint8Array): string {
+  const stagedPath = `${path}.copy`;
+  try {
+    rmSync(`${stagedPath}-wal`, { force: true });
+    writeSynced(stagedPath, bytes);
+    checkCopy(stagedPath);
+    return stagedPath;
+  } catch (error) {
+    rmSync(stagedPath, { force: true });
+    throw error;
+  }
+}
+
+function checkCopy(path: string): void {
+  const database = new Database(path, { readwrite: true, create: false });
+  try {
+    database.exec("PRAGMA locking_mode = EXCLUSIVE");
+    const result = database.query<{ quick_check: string }, []>("PRAGMA quick_check(1)").get()?.quick_check;
+    if (result !== "ok") throw new DavitError("storage_failed", `the primary's database is damaged: ${result}`);
+    appliedVersions(database, MIGRATIONS);
+  } finally {
+    database.close();
+  }
+}
+
+/** Keeps a database and its key in a new folder, as a restore does. */
+export function keepReplaced(dataDir: string, bytes: Uint8Array, atMs: number): void {
+  const folder = join(dataDir, `replaced-${new Date(atMs).toISOString().slice(0, 19).replaceAll(":", "-")}`);
+  mkdirSync(folder, { recursive: true, mode: 0o700 });
+  try {
+    writeSynced(join(folder, "davit.db"), bytes);
+    if (existsSync(join(dataDir, "secret.key"))) {
+      copyFileSync(join(dataDir, "secret.key"), join(folder, "secret.key"));
+      syncPath(join(folder, "secret.key"));
+    }
+    syncPath(folder);
+    syncPath(dataDir);
+  } catch (error) {
+    rmSync(folder, { recursive: true, force: true });
+    throw error;
+  }
+}
+
+function writeSynced(path: string, content: string | Uint8Array, flag = "w"): void {
+  writeFileSync(path, content, { mode: 0o600, flag });
+  syncPath(path);
+}
