@@ -1,15 +1,17 @@
 // Handles GET /v1/status, which returns the problems of the cluster and the state of the controllers. A token that is
-// limited to a stack sees only that stack's problems.
+// limited to a stack sees only that stack's problems. Also dismisses the warnings of a restore.
 
 import packageJson from "../../package.json" with { type: "json" };
 import type * as contract from "../contract/status.ts";
+import { dismissRestore } from "../core/commands/restore.ts";
 import { currentVersion } from "../core/commands/versions.ts";
 import { hasFailed, isPresent } from "../core/facts/tasks.ts";
 import type { Service, Task } from "../core/model/records.ts";
 import { type State, versionKey } from "../core/model/world.ts";
 import { causingNodeOf } from "../core/problems/causing-node.ts";
 import { type ClusterViews, findProblems } from "../core/problems/find-problems.ts";
-import type { Handlers } from "./bind.ts";
+import { groupMissing } from "../core/problems/restore.ts";
+import { type Handlers, mutate } from "./bind.ts";
 import type { Actor } from "./context.ts";
 import { taskDataHint } from "./data-hint.ts";
 import { certificateViews } from "./certificate-views.ts";
@@ -28,6 +30,10 @@ export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract>
       const stack = stackLimitOf(deps, actor);
       const problems = findProblems(views, deps.backend.nowMs()).filter((problem) => isVisible(problem, stack));
       return stack === undefined ? { problems, controllers: views.controllers } : { stack, problems, controllers: [] };
+    },
+    "DELETE /v1/restore-warnings": async ({ actor }) => {
+      const { result } = await mutate(deps, actor, "restore.dismiss", dismissRestore());
+      return { unresolved: groupMissing(result).map(({ title }) => title) };
     },
   };
 }
@@ -57,6 +63,7 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
     channels: deps.backend.notifications.channels(),
     controllers: deps.backend.controllers(),
     storage: deps.backend.storage(),
+    cluster: world.state.cluster.values().next().value,
     tokens: [...world.state.userToken.values()],
     causingNodeOf: (problem) => causingNodeOf(world, problem),
     coordinatorVersion: packageJson.version,

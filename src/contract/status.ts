@@ -83,6 +83,8 @@ const clusterProblemSchema = z
     problemVariant("token_expiring", {}),
     problemVariant("coordinator_disk_low", {}),
     problemVariant("coordinator_store_failing", {}),
+    problemVariant("coordinator_restored", {}),
+    problemVariant("coordinator_lacks_changes", {}),
     problemVariant("channel_failing", {}),
     problemVariant("controller_failing", { failures: integer }),
   ])
@@ -113,4 +115,10 @@ export const getStatus = endpoint("GET /v1/status", {
   summary: "The problems of the cluster, errors first, and each controller with its last result",
   access: "read",
   answer: statusSchema,
+});
+
+export const dismissRestoreWarnings = endpoint("DELETE /v1/restore-warnings", {
+  summary: "Ends the problems that a restore of the coordinator has left, and names what was still missing",
+  access: "admin",
+  answer: z.object({ unresolved: z.array(text) }).openapi("DismissedRestore"),
 });

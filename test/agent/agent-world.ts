@@ -122,6 +122,8 @@ export class AgentWorld {
   connections: ConnectionCounter | undefined;
   /** Keeps the logs of removed containers. */
   logStore: LogStore | undefined;
+  /** Lists the pushed images. Without it the agent reports none. */
+  listStoredImages: (() => Promise<readonly string[]>) | undefined;
   #generation = 1;
   readonly #trust: AgentTrust;
   #core: AgentCore | undefined;
@@ -167,6 +169,7 @@ export class AgentWorld {
         },
         nodeFacts: async () => ({ ...FACTS, bootId: this.bootId }),
         networkControllers: this.parts,
+        listStoredImages: this.listStoredImages,
         ...(this.logStore === undefined ? {} : { logStore: this.logStore }),
         ...(this.peers === undefined ? {} : { peers: this.peers }),
         ...(this.connections === undefined ? {} : { connections: this.connections }),

@@ -116,6 +116,7 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["DELETE", "/v1/registries/registry.test"],
     ["PATCH", "/v1/log-retention", { maxBytes: 1_000_000 }],
     ["GET", "/v1/log-retention"],
+    ["DELETE", "/v1/restore-warnings"],
     ["POST", "/v1/notification-channels", { kind: "webhook", address: receiverUrl }],
     ["POST", "/v1/notification-channels/webhook/test"],
     ["GET", "/v1/notification-channels"],
@@ -257,7 +258,11 @@ describe("the published OpenAPI document", () => {
     backend.model.node("n3");
     const uncheckedHosts = [{ name: "n9", host: "10.0.0.9" }];
     for (const [id, cluster] of backend.model.state.cluster)
-      backend.model.state.cluster.set(id, { ...cluster, uncheckedHosts });
+      backend.model.state.cluster.set(id, {
+        ...cluster,
+        uncheckedHosts,
+        restore: { missing: [], uncheckedServices: [], uncheckedNodes: [] },
+      });
     backend.model.state.certificate.set("auto.example.com", {
       id: "auto.example.com",
       index: 1,

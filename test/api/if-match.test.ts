@@ -116,6 +116,7 @@ describe("If-Match", () => {
       "createInvitation",
       "createToken",
       "disableDashboard",
+      "dismissRestoreWarnings",
       "enableDashboard",
       "findMissingBlobs",
       "joinNode",

@@ -106,6 +106,28 @@ describe("davit restore", () => {
   });
 });
 
+test("davit status shows what a restore left missing until an admin runs davit restore --dismiss", async () => {
+  const { client, clientOf, backend } = await serve();
+  const missing = [
+    { kind: "service", name: "shop_seed", stack: "shop", description: "the job shop_seed is missing" },
+  ] as const;
+  for (const [id, cluster] of backend.model.state.cluster)
+    backend.model.state.cluster.set(id, {
+      ...cluster,
+      restore: { missing, uncheckedServices: [], uncheckedNodes: [] },
+    });
+  const harness = new Harness({ client });
+  expect(await harness.run("status")).toBe(0);
+  expect(harness.stdout).toContain("lacks changes to the stack shop\n  reason: the job shop_seed is missing");
+  expect(await new Harness({ client: await clientOf("deployer") }).run("restore", "--dismiss")).toBe(1);
+  expect(await harness.run("restore", "b.tar.gz", "--dismiss")).toBe(2);
+  expect(await harness.run("restore", "--dismiss")).toBe(0);
+  expect(harness.stderr).toContain("still lacks changes to the stack shop");
+  expect((await client("GET /v1/status")).problems).toEqual([]);
+  expect(await harness.run("restore", "--dismiss")).not.toBe(0);
+  expect(harness.stderr).toContain("no warnings of a restore");
+});
+
 test("davit recovery-key prints only the key on standard output, and requires the admin role", async () => {
   const { client, clientOf, backend } = await serve();
   const harness = new Harness({ client });

@@ -9,6 +9,7 @@ import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { seal } from "../../src/auth/seal.ts";
 import { unpackBackup } from "../../src/cli/system/backup-file.ts";
 import { createRestorer, type RestorerInput } from "../../src/coordinator/restore/restorer.ts";
+import { clusterOf } from "../../src/core/facts/nodes.ts";
 import type { EpochChain } from "../../src/core/model/lease.ts";
 import type { Change } from "../../src/core/model/records.ts";
 import type { Restorer, UnpackedBackup } from "../../src/ports/restorer.ts";
@@ -76,8 +77,8 @@ async function backupOf(chain: EpochChain): Promise<UnpackedBackup> {
 }
 
 /** Returns an agent that runs a task and has accepted these epochs. */
-async function nodeAfter(chain: EpochChain): Promise<AgentWorld> {
-  const world = await agentWith(keys).start();
+async function nodeAfter(chain: EpochChain, listStoredImages?: AgentWorld["listStoredImages"]): Promise<AgentWorld> {
+  const world = await Object.assign(agentWith(keys), { listStoredImages }).start();
   const side = new CoordinatorSide(keys, chain, world.clock);
   side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
   const { opening } = side.connect(world);
@@ -144,6 +145,32 @@ describe("davit restore", () => {
     const prepared = await restorerFor(world).prepare({ dataDir, force: false });
     await prepared.finish();
     await startWith(dataDir, world);
+  });
+
+  test("a restore names the pushed images that only a node has, and stores them for davit status", async () => {
+    const reference = `davit.invalid/app:1-${"b".repeat(32)}`;
+    const world = await nodeAfter(chainTo(2), async () => [reference]);
+    const dataDir = folder();
+    const prepared = await restorerFor(world).prepare({ dataDir, backup: await backupOf(chainTo(2)), force: false });
+    expect(prepared.preview.notes.join()).toContain("davit image push app:1");
+    await prepared.finish();
+    const { store } = await openStore({ dataDir, clock: CLOCK });
+    const { state } = await store.load();
+    await store.close();
+    expect(clusterOf(state).restore).toMatchObject({ missing: [{ reference }], uncheckedNodes: [] });
+  });
+
+  test.each(["fails", "hangs"])("a node whose Docker %s still reports its tasks to a restore", async (fault) => {
+    const world: AgentWorld = await nodeAfter(chainTo(2), () => {
+      if (fault === "fails") return Promise.reject(new Error("Docker is down"));
+      queueMicrotask(() => void world.clock.advance(4_000));
+      return new Promise(() => undefined);
+    });
+    const backup = await backupOf(chainTo(2));
+    const prepared = await restorerFor(world).prepare({ dataDir: folder(), backup, force: false });
+    await prepared.discard();
+    expect(prepared.preview.nodes).toMatchObject([{ tasks: 1 }]);
+    expect(prepared.preview.notes.join()).toContain("did not list their images: n1");
   });
 
   test("a restore is refused while another coordinator is connected to the nodes, unless it is forced", async () => {

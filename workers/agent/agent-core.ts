@@ -38,6 +38,8 @@ import { Prober } from "./tasks/prober.ts";
 import { Reconciler } from "./tasks/reconciler.ts";
 
 const KEPT_IMAGES_TIMEOUT_MS = 5_000;
+/** A restore waits 5 s for the node's report, which must arrive even if Docker hangs. */
+const LIST_IMAGES_TIMEOUT_MS = 3_000;
 
 /**
  * The stores that are loaded from the node's disk at startup. `epochs` holds the coordinator's epochs; an epoch
@@ -319,6 +321,14 @@ export class AgentCore implements SessionShared {
 
   get activeOperations(): readonly string[] {
     return this.#reconciler.activeOperations;
+  }
+
+  async listStoredImages(): Promise<readonly string[] | undefined> {
+    const list = this.#ports.listStoredImages;
+    if (list === undefined) return undefined;
+    return await Promise.race([list(), this.clock.sleep(LIST_IMAGES_TIMEOUT_MS).then(() => undefined)]).catch(
+      () => undefined,
+    );
   }
 
   listStateBackups(): Promise<readonly string[]> {

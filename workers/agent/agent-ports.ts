@@ -41,6 +41,8 @@ export type AgentPorts = {
    * pulls such images from a registry.
    */
   readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
+  /** Returns the references of the images from the cluster's own image store that Docker has. */
+  readonly listStoredImages?: (() => Promise<readonly string[]>) | undefined;
   /**
    * Called before a task's container starts: checks that the task may use its volumes, and records that use. If absent,
    * nothing is checked.

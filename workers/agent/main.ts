@@ -236,6 +236,7 @@ async function createComponents(
       verifier: createVerifier(() => issuerKeys.all),
       signer,
       fetchImage: (reference) => images.fetch(reference),
+      listStoredImages: () => images.list(),
       admitTask: (volumes) => store.admitTask(volumes),
       logStore,
       issuerKeys,

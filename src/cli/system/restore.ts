@@ -27,6 +27,7 @@ type Flags = {
   readonly dataDir?: string;
   readonly force: boolean;
   readonly yes: boolean;
+  readonly dismiss: boolean;
   /** True if the restore runs as part of `davit up --restore-from`. The help does not show this flag. */
   readonly isForUp: boolean;
 };
@@ -43,7 +44,7 @@ export const restore = buildCommand<Flags, [string?], CliContext>({
   docs: {
     brief: "restore the coordinator's data from a backup, on this or another machine",
     fullDescription:
-      "Restores the state from a file that davit backup wrote, and makes the nodes accept it. Containers keep running, including those started after the backup: davit shows what will happen to them and asks once. If davit runs as a systemd service here (run the command with sudo), the service is restarted with this state. Otherwise start it with davit up. With --from, the state comes from the newest encrypted backup on a node. With neither FILE nor --from, davit keeps the current data and makes the nodes accept it, for example after the coordinator's machine was reverted to a snapshot.",
+      "Restores the state from a file that davit backup wrote, and makes the nodes accept it. Containers keep running, including those started after the backup: davit shows what will happen to them and asks once. If davit runs as a systemd service here (run the command with sudo), the service is restarted with this state. Otherwise start it with davit up. With --from, the state comes from the newest encrypted backup on a node. With neither FILE nor --from, davit keeps the current data and makes the nodes accept it, for example after the coordinator's machine was reverted to a snapshot. Afterwards davit status lists what the state lacks, until you repeat those changes or run davit restore --dismiss.",
   },
   parameters: {
     positional: {
@@ -78,6 +79,11 @@ export const restore = buildCommand<Flags, [string?], CliContext>({
         default: false,
       },
       yes: { kind: "boolean", brief: "do not ask for confirmation", default: false },
+      dismiss: {
+        kind: "boolean",
+        brief: "restore nothing: end the warnings that davit status shows since the last restore",
+        default: false,
+      },
       isForUp: { kind: "boolean", brief: "run as part of davit up --restore-from", default: false, hidden: true },
     },
     aliases: { y: "yes" },
@@ -86,6 +92,7 @@ export const restore = buildCommand<Flags, [string?], CliContext>({
 });
 
 async function runRestore(this: CliContext, flags: Flags, file?: string): Promise<void> {
+  if (flags.dismiss) return await dismissWarnings(this, flags, file);
   if (file !== undefined && flags.from !== undefined)
     throw new DavitError("invalid_input", "name either a file or --from, not both");
   const archive = flags.from === undefined ? await readInput(this, file) : await readBackupFromNode(this, flags.from);
@@ -117,7 +124,21 @@ async function runRestore(this: CliContext, flags: Flags, file?: string): Promis
   }
   if (!isRestored) return;
   await waitUntilReady(this, dataDir);
-  printResult(this, "the coordinator is running with this state; see its nodes with davit node ls");
+  printResult(this, "the coordinator is running with this state; davit status shows what it lacks");
+}
+
+async function dismissWarnings(context: CliContext, { from, dataDir, force }: Flags, file?: string): Promise<void> {
+  if ((file ?? from ?? dataDir) !== undefined || force)
+    throw new DavitError(
+      "invalid_input",
+      "--dismiss restores nothing, so it takes no file, --from, --data-dir or --force",
+      {
+        hint: "restore first, read davit status, then run davit restore --dismiss",
+      },
+    );
+  const { unresolved } = await (await context.client())("DELETE /v1/restore-warnings");
+  for (const title of unresolved) printInfo(context, `warning: the coordinator still lacks ${title}`);
+  printResult(context, "dismissed the warnings of the last restore");
 }
 
 /** Shows a preview, asks for confirmation and restores the data. Returns false if the user declines. */

@@ -16,6 +16,7 @@ import type { State } from "../../core/model/world.ts";
 import { type Adoption, adopt } from "../../core/restore/adopt.ts";
 import { holdVolumes } from "../../core/restore/hold-volumes.ts";
 import { overwriteError } from "../../core/restore/overwrite-check.ts";
+import { recordMissing } from "../../core/restore/record-missing.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Hasher } from "../../ports/hasher.ts";
 import type { Random } from "../../ports/random.ts";
@@ -92,7 +93,7 @@ async function prepare(input: RestorerInput, request: RestoreRequest): Promise<P
       if (existingState !== undefined && backup !== undefined && !force)
         checkReplaceable(dataDir, existingState, loaded, backup);
       const results = await queryAllNodes(input, directory, loaded, force);
-      const adoption = adoptionOf(input, loaded.state, results);
+      const adoption = adoptionOf(input, loaded.state, results, backup);
       return {
         preview: previewOf(loaded, results, adoption),
         finish: async () => {
@@ -233,19 +234,20 @@ async function queryAllNodes(
 
 /**
  * Computes the changes that make the restored state match the tasks that run on the nodes. `holdVolumes` keeps new
- * tasks from using any volume until the nodes have reported their data.
+ * tasks from using any volume until the nodes have reported their data. `recordMissing` stores what cannot be adopted.
  */
 function adoptionOf(
   { clock, random, hasher }: RestorerInput,
   state: State,
   results: readonly NodeQueryResult[],
+  backup: UnpackedBackup | undefined,
 ): Adoption {
   const reports = new Map<NodeId, NodeStateReport>(
     results.flatMap(({ node, report }) => (report === undefined ? [] : [[node.id, report] as const])),
   );
   const newId = idSourceFrom(idFromBytes(random.bytes(ID_BYTES)));
   const adoption = adopt(state, reports, { nowMs: clock.nowMs(), newId, hash: (text) => hasher.hash(text) });
-  return holdVolumes(state, reports, adoption);
+  return recordMissing(state, reports, holdVolumes(state, reports, adoption), backup?.manifest.createdAt);
 }
 
 /**

@@ -14,11 +14,13 @@ import {
   type StoredImage,
 } from "../model/image.ts";
 import type { Change, EventDraft } from "../model/records.ts";
+import type { MissingItem } from "../model/restore.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import type { Command, CommandOutcome } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 import { validationError, throwIfInvalid } from "./checks/validation-error.ts";
+import { missingImages, resolvingMissing } from "./restore.ts";
 import { currentVersion } from "./versions.ts";
 
 /**
@@ -66,8 +68,18 @@ export function addImage({ name: rawName, stack }: ImageSelector, content: Image
     };
     changeSet.change(putImage(image));
     changeSet.event(imageEvent("image.pushed", image, "pushed"));
-    return changeSet.finish(image);
+    return resolvingMissing(state, (item) => isReplacedBy(state, item, image), changeSet.finish(image));
   };
+}
+
+/**
+ * Whether a push replaces an image that is missing since a restore. A push for one stack does not replace an image that
+ * all stacks share. If the restored state has no image of that name, davit does not know whether it was shared.
+ */
+function isReplacedBy(state: State, item: MissingItem, { name, stack }: StoredImage): boolean {
+  if (item.kind !== "image" || !isReferenceOf(item.reference, name)) return false;
+  if (stack === undefined || stack === item.stack) return true;
+  return item.stack === undefined && imagesNamed(state, { name }).every((image) => image.stack !== undefined);
 }
 
 /**
@@ -129,12 +141,13 @@ export function imageUsers(state: State): ReadonlyMap<string, ReadonlySet<string
  * use images that exist only on nodes.
  */
 export function keptReferences(state: State): ReadonlySet<string> {
-  return new Set([...[...state.image.values()].map(({ reference }) => reference), ...imageUsers(state).keys()]);
+  const images = [...state.image.values(), ...missingImages(state)];
+  return new Set([...images.map(({ reference }) => reference), ...imageUsers(state).keys()]);
 }
 
 /**
  * Replaces the image name with the reference of the matching stored image. Throws `invalid_input` if the spec refers to
- * a cluster image that does not exist.
+ * a cluster image that does not exist, and `conflict` if the name's image was lost in a restore.
  */
 export function withStoredImage(state: State, action: string, spec: ServiceSpec): ServiceSpec {
   const { container } = spec.template;
@@ -144,7 +157,8 @@ export function withStoredImage(state: State, action: string, spec: ServiceSpec)
     (image) => (image.isCurrent && image.name === name) || shortReference(image.reference) === container.image,
   );
   const image =
-    (matches.find(({ stack }) => stack !== undefined) ?? matches[0])?.reference ?? imageOnlyOnNodes(state, spec);
+    (matches.find(({ stack }) => stack !== undefined) ?? matches[0])?.reference ??
+    imageOnlyOnNodes(state, action, spec);
   if (image !== undefined) return { ...spec, template: { ...spec.template, container: { ...container, image } } };
   if (isClusterImage(container.image) && !keptReferences(state).has(container.image)) {
     const error = validationError(spec.name, `its image ${shortReference(container.image)} is not in the cluster`);
@@ -154,17 +168,34 @@ export function withStoredImage(state: State, action: string, spec: ServiceSpec)
 }
 
 /**
- * Finds an image that has the name given in the spec, is used by a service of the same stack, and has no image record.
- * The record is missing if the coordinator was restored from a backup that is older than the image's push.
+ * Resolves a name whose image was pushed after the backup from which the coordinator was restored. A service keeps such
+ * an image. Another service of its stack gets it if the nodes had no other under that name. Otherwise this throws,
+ * because davit does not know which one was pushed last, and the registry's image of that name is a different one.
  */
-function imageOnlyOnNodes(state: State, { stack, template }: ServiceSpec): string | undefined {
-  const name = normalizeImageName(template.container.image);
-  return [...state.service.values()]
-    .filter((service) => service.stack === stack)
-    .map((service) => currentVersion(state, service).spec.template.container.image)
-    .find(
-      (image) => isReferenceOf(image, name) && ![...state.image.values()].some(({ reference }) => reference === image),
-    );
+function imageOnlyOnNodes(state: State, action: string, spec: ServiceSpec): string | undefined {
+  const name = normalizeImageName(spec.template.container.image);
+  const missing = missingImages(state)
+    .filter(({ reference, stack }) => isReferenceOf(reference, name) && (stack ?? spec.stack) === spec.stack)
+    .map(({ reference }) => reference);
+  const hasRecord = (image: string): boolean => [...state.image.values()].some(({ reference }) => reference === image);
+  const imagesInUse = new Map(
+    [...state.service.values()]
+      .filter(({ stack }) => stack === spec.stack)
+      .map((service) => [service.name, currentVersion(state, service).spec.template.container.image] as const)
+      .filter(([, image]) => isReferenceOf(image, name) && (missing.includes(image) || !hasRecord(image))),
+  );
+  const candidates = new Set([...missing, ...imagesInUse.values()]);
+  const image = imagesInUse.get(spec.name) ?? (candidates.size === 1 ? [...imagesInUse.values()][0] : undefined);
+  if (image === undefined && candidates.size > 0)
+    throwIfInvalid(action, [
+      {
+        code: "conflict",
+        where: spec.name,
+        message: `its image ${name} was pushed after the backup that the coordinator was restored from`,
+        hint: `send that image again: davit image push ${name}, or davit deploy --build`,
+      },
+    ]);
+  return image;
 }
 
 /** Returns the images with this name. Without `stack`, searches all stacks. */

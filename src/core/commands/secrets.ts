@@ -2,13 +2,16 @@
 // service that uses it. Pure.
 
 import { DavitError } from "../model/errors.ts";
-import type { Secret } from "../model/secret.ts";
+import { invariant } from "../model/invariant.ts";
+import type { MissingItem } from "../model/restore.ts";
+import { type Secret, secretUses } from "../model/secret.ts";
 import type { State } from "../model/world.ts";
 import { type IncomingSecret, validateSecretName, validateSecretVariables } from "./checks/check-secrets.ts";
 import { type Command, type CommandContext, unchanged } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 import { throwIfInvalid } from "./checks/validation-error.ts";
 import { findByNameOrId } from "./resolve.ts";
+import { missingItems, resolvingMissing } from "./restore.ts";
 import { isEncryptedWith, ownerOfSecret, servicesUsingSecret, volumesUsingSecret } from "./secret-users.ts";
 import { applySpec, restartDependents, serviceEvent } from "./services.ts";
 import { secretNamed, storeSecret, secretValueLookup, withSecretValues } from "./stacks/stack-secrets.ts";
@@ -39,17 +42,29 @@ export function putSecret(newSecret: IncomingSecret, replace: boolean): Command<
       );
     const changeSet = new ChangeSet();
     const plannedChange = storeSecret(state, newSecret, undefined, context, changeSet);
-    if (plannedChange.kind === "unchanged" && existing !== undefined) return unchanged(existing);
+    const isResolved = (item: MissingItem): boolean => item.kind === "secret" && item.name === name;
+    if (plannedChange.kind === "unchanged" && existing !== undefined && !missingItems(state).some(isResolved))
+      return unchanged(existing);
     updateServices(state, newSecret, context, changeSet);
     const outcome = changeSet.finish(undefined);
     const stored = outcome.changes.find((change) => change.op === "put" && change.kind === "secret");
-    return { ...outcome, result: (stored as { readonly record: Secret }).record };
+    const result = (stored as { readonly record: Secret } | undefined)?.record ?? existing;
+    invariant(result !== undefined, `secret ${name} was not stored`);
+    return resolvingMissing(state, isResolved, { ...outcome, result });
   };
 }
 
 function updateServices(state: State, newSecret: IncomingSecret, context: CommandContext, changeSet: ChangeSet): void {
-  const valueOf = secretValueLookup(state, [newSecret]);
-  const users = servicesUsingSecret(state, newSecret.name);
+  // After a restore of the coordinator, a service may already have this value, and newer values of other secrets.
+  const isOutdated = (name: string): boolean =>
+    name !== newSecret.name && missingItems(state).some((item) => item.kind === "secret" && item.name === name);
+  const storedValueOf = secretValueLookup(state, [newSecret]);
+  const valueOf: typeof storedValueOf = (name) => (isOutdated(name) ? undefined : storedValueOf(name));
+  const users = servicesUsingSecret(state, newSecret.name).filter((service) =>
+    secretUses(specOf(state, service).template.container).some(
+      ({ secret, value }) => secret === newSecret.name && value !== newSecret.value.id,
+    ),
+  );
   throwIfInvalid(
     `change secret ${newSecret.name}`,
     users.flatMap((service) => validateSecretVariables(specOf(state, service), valueOf)),

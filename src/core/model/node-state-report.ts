@@ -18,6 +18,8 @@ export type NodeStateReport = {
   readonly statuses: readonly TaskStatus[];
   /** The node's routes, without secrets. */
   readonly routes: readonly RoutesSection[];
+  /** The references of the pushed images that the node has. Absent if the agent is too old, or Docker does not answer. */
+  readonly images?: readonly string[];
   /** Names of the encrypted state backups that the node stores. */
   readonly stateBackups: readonly string[];
 };

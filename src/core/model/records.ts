@@ -18,6 +18,7 @@ import type { NodeConditions } from "./node-conditions.ts";
 import type { NotificationChannel } from "./notification-channel.ts";
 import type { PublishedPort } from "./published-port.ts";
 import type { RegistryLogin } from "./registry-login.ts";
+import type { RestoreRecord } from "./restore.ts";
 import type { Secret, SecretValue } from "./secret.ts";
 import type { Rollout, RolloutState, RolloutRequest } from "./rollout.ts";
 import type {
@@ -70,6 +71,8 @@ export type Cluster = {
   readonly formerlyDeadNodeIds?: readonly NodeId[];
   /** The hosts that have not reported their volumes since a restore: dead nodes, and hosts that the backup lacks. */
   readonly uncheckedHosts?: readonly UncheckedHost[];
+  /** Present from a restore of the coordinator until the user dismisses its warnings. */
+  readonly restore?: RestoreRecord;
   /** The volumes that were removed without their data. */
   readonly keptVolumes?: readonly KeptVolume[];
   /** Staging volumes (temporary volumes that receive copied data) that still have to be deleted. */

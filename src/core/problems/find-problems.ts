@@ -10,7 +10,7 @@ import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
 import type { JobRun } from "../model/job.ts";
-import type { UserToken } from "../model/records.ts";
+import type { Cluster, UserToken } from "../model/records.ts";
 import { certificateProblems, type CertificateWithExpiry } from "./certificates.ts";
 import { channelProblems } from "./channels.ts";
 import { controllerProblems } from "./controllers.ts";
@@ -18,6 +18,7 @@ import { storageProblems, type StorageStatus } from "./coordinator.ts";
 import type { AgeOf } from "./data-advice.ts";
 import { type CoordinatorFacts, findRuntimeFailures, nodeProblems } from "./nodes.ts";
 import { compareProblems } from "./order.ts";
+import { restoreProblems } from "./restore.ts";
 import { jobProblems, serviceProblems, type ServiceRecords, serviceWarnings } from "./services.ts";
 import { tokenProblems } from "./tokens.ts";
 import { deletionProblems, volumeProblems } from "./volumes.ts";
@@ -33,6 +34,7 @@ export type ClusterViews = CoordinatorFacts & {
   readonly channels: readonly NotificationChannelView[];
   readonly controllers: readonly ControllerStatus[];
   readonly storage: StorageStatus;
+  readonly cluster?: Cluster | undefined;
   readonly tokens: readonly UserToken[];
   readonly causingNodeOf: (problem: ClusterProblem) => ClusterProblem["causedByNode"];
   /** The tasks whose containers could not be started, including ended ones, which `tasks` omits. */
@@ -62,6 +64,11 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
     ...views.channels.flatMap(channelProblems),
     ...views.controllers.flatMap(controllerProblems),
     ...storageProblems(views.storage),
+    ...restoreProblems(
+      views.cluster ?? {},
+      views.storage.hostName,
+      views.serviceRecords.map(({ service }) => service.id),
+    ),
     ...tokenProblems(views.tokens, nowMs),
   ]
     .map((problem) => {

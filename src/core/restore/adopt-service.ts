@@ -6,11 +6,11 @@ import { deploymentKey } from "../facts/jobs.ts";
 import { needsVirtualAddress, createAddressAllocator } from "../commands/service-address.ts";
 import { versionsOf } from "../commands/versions.ts";
 import type { NodeId, ServiceId } from "../model/ids.ts";
-import { isClusterImage, isReferenceOf, shortReference, splitDigest } from "../model/image.ts";
+import { splitDigest } from "../model/image.ts";
 import { type JobRun, type JobState, runKey } from "../model/job.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
-import type { IngressRoutes, RoutesSection, ServiceRoutes } from "../model/routes.ts";
-import { isJobMode, type ServiceMode, type ServiceSpec } from "../model/service-spec.ts";
+import type { RoutesSection, ServiceRoutes } from "../model/routes.ts";
+import { isJobMode, type ServiceMode } from "../model/service-spec.ts";
 import { specHashes } from "../model/spec-hash.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
 import { versionKey } from "../model/world.ts";
@@ -19,7 +19,7 @@ import { adoptNetworks, adoptVolumes } from "./adopt-volumes.ts";
 import type { AdoptionDraft } from "./draft.ts";
 import type { AssignedTask } from "./reconstruct-container.ts";
 import { reconstructSpec, genericIdsOf } from "./reconstruct-spec.ts";
-import type { FoundTask } from "./reports.ts";
+import { type FoundTask, ingressRoutesOf, serviceRoutesOf } from "./reports.ts";
 
 const ADOPTION_REASON = "found on the nodes when the coordinator was restored";
 
@@ -127,9 +127,7 @@ function adoptVersion(
     nodeIds: nodesOf(tasks),
     base: (storedVersions.find((candidate) => candidate.version === version) ?? storedVersions.at(-1))?.spec,
     routes: serviceRoutesOf(routes, id),
-    ingress: routes.find(
-      (candidate): candidate is IngressRoutes => candidate.kind === "ingress" && candidate.serviceId === id,
-    ),
+    ingress: ingressRoutesOf(routes, id),
   });
   const resolvedTask = tasks.find((task) => task.assignment.resolvedFrom !== undefined);
   const imageDigest = splitDigest(resolvedTask?.assignment.container.image ?? "").digest;
@@ -148,25 +146,7 @@ function adoptVersion(
     isAdopted: true,
   };
   draft.apply({ op: "put", kind: "serviceVersion", record });
-  untagOlderImages(draft, spec);
   return record;
-}
-
-/**
- * Handles an image that was pushed to the coordinator after the backup was made. In the backup, the image's name still
- * refers to an older image. This function untags that older image, because the next deployment would otherwise bring
- * the older code back.
- */
-function untagOlderImages(draft: AdoptionDraft, { name, stack, template }: ServiceSpec): void {
-  const { image } = template.container;
-  const storedImages = [...draft.state.image.values()];
-  if (!isClusterImage(image) || storedImages.some(({ reference }) => reference === image)) return;
-  for (const older of storedImages)
-    if (older.isCurrent && (older.stack ?? stack) === stack && isReferenceOf(image, older.name))
-      draft.apply({ op: "put", kind: "image", record: { ...older, isCurrent: false } });
-  draft.addNote(
-    `${name} runs the image ${shortReference(image)}, which was pushed after the backup was made. Deployments keep using that image. To store it on the coordinator, push or build it again`,
-  );
 }
 
 function adoptTask(
@@ -352,8 +332,4 @@ function newestAssignment(tasks: readonly FoundTask[]): TaskAssignment {
 
 function nodesOf(tasks: readonly FoundTask[]): readonly NodeId[] {
   return [...new Set(tasks.map(({ node }) => node.id))].sort();
-}
-
-function serviceRoutesOf(routes: readonly RoutesSection[], id: ServiceId): ServiceRoutes | undefined {
-  return routes.find((section): section is ServiceRoutes => section.kind === "service" && section.serviceId === id);
 }

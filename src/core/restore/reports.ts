@@ -3,11 +3,11 @@
 // change services elsewhere. Pure.
 
 import type { NodeStateReport } from "../model/node-state-report.ts";
-import type { NodeId } from "../model/ids.ts";
+import type { NodeId, ServiceId } from "../model/ids.ts";
 import type { Node, TaskStatus } from "../model/records.ts";
-import type { RoutesSection } from "../model/routes.ts";
+import type { IngressRoutes, RoutesSection, ServiceRoutes } from "../model/routes.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
-import type { State } from "../model/world.ts";
+import { type State, versionKey } from "../model/world.ts";
 
 /** The reports of the nodes that responded. */
 export type NodeReports = ReadonlyMap<NodeId, NodeStateReport>;
@@ -34,18 +34,39 @@ export function foundTasks({ node: nodes }: State, reports: NodeReports): readon
   });
 }
 
+/** Returns the tasks, running or ended, whose service version is not in the backup. */
+export function tasksOfUnknownVersions(backup: State, reports: NodeReports): readonly TaskAssignment[] {
+  return [...reports.values()]
+    .flatMap(({ tasks }) => tasks)
+    .filter(
+      ({ serviceId, specVersion, templateHash, desired, isOneOff }) =>
+        desired !== "remove" &&
+        isOneOff !== true &&
+        backup.serviceVersion.get(versionKey(serviceId, specVersion))?.templateHash !== templateHash,
+    );
+}
+
 /**
  * Returns the sections of the routes (the network configuration sent to nodes) that are identical on more than half of
- * the reporting nodes.
+ * the reporting nodes. Endpoints are left out, because they differ if the coordinator was lost while tasks changed.
  */
 export function agreedRoutes(reports: NodeReports): readonly RoutesSection[] {
   const votes = new Map<string, { readonly section: RoutesSection; count: number }>();
   for (const { routes } of reports.values())
-    for (const section of routes) {
+    for (const reported of routes) {
+      const section = reported.kind === "service" ? { ...reported, endpoints: [] } : reported;
       const text = JSON.stringify(section);
       const entry = votes.get(text);
       if (entry === undefined) votes.set(text, { section, count: 1 });
       else entry.count += 1;
     }
   return [...votes.values()].filter(({ count }) => count * 2 > reports.size).map(({ section }) => section);
+}
+
+export function serviceRoutesOf(routes: readonly RoutesSection[], id: ServiceId): ServiceRoutes | undefined {
+  return routes.find((section): section is ServiceRoutes => section.kind === "service" && section.serviceId === id);
+}
+
+export function ingressRoutesOf(routes: readonly RoutesSection[], id: ServiceId): IngressRoutes | undefined {
+  return routes.find((section): section is IngressRoutes => section.kind === "ingress" && section.serviceId === id);
 }

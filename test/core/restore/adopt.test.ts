@@ -3,83 +3,22 @@
 
 import { describe, expect, test } from "vitest";
 import type { Command } from "../../../src/core/commands/command.ts";
-import { addImage } from "../../../src/core/commands/images.ts";
 import { updateNode } from "../../../src/core/commands/nodes.ts";
 import { removeService } from "../../../src/core/commands/services.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { previewExpiries, removeExpiredPreview, withLifetime } from "../../../src/core/commands/stacks/previews.ts";
-import { asId, type NodeId } from "../../../src/core/model/ids.ts";
-import type { NodeStateReport } from "../../../src/core/model/node-state-report.ts";
-import type { RoutesSection } from "../../../src/core/model/routes.ts";
-import { applyChanges, copyState, type MutableState, RECORD_KINDS, type State } from "../../../src/core/model/world.ts";
-import { adopt, type Adoption } from "../../../src/core/restore/adopt.ts";
-import { buildMeshSection, buildNetworkSection } from "../../../src/core/routes/cluster-routes.ts";
-import { buildServiceSection } from "../../../src/core/routes/service-routes.ts";
-import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
+import { asId } from "../../../src/core/model/ids.ts";
+import { applyChanges, copyState, type State } from "../../../src/core/model/world.ts";
+import { adopt } from "../../../src/core/restore/adopt.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { template, WorldModel } from "../../fakes/world-model.ts";
+import { template, type WorldModel } from "../../fakes/world-model.ts";
 import { SeededRandom } from "../../sim/kernel/seeded-random.ts";
+import { clusterOf, reportsOf, restored, runningIds } from "./restored-world.ts";
 
 /** Set RESTORE_SEEDS=60 for a more thorough run. */
 const SEEDS = Number(process.env["RESTORE_SEEDS"] ?? 5);
 const REPLICATED = (replicas: number) => ({ kind: "replicated", replicas }) as const;
-
-function clusterOf(nodes: number): WorldModel {
-  const world = new WorldModel();
-  for (let number = 1; number <= nodes; number++) world.node(`n${number}`);
-  return world;
-}
-
-/** Returns the reports that the nodes of a cluster would send. */
-function reportsOf(state: State, silent: readonly string[] = []): ReadonlyMap<NodeId, NodeStateReport> {
-  const tasks = [...state.task.values()];
-  const mesh = buildMeshSection(state);
-  const routes: readonly RoutesSection[] = [
-    ...(mesh === undefined ? [] : [mesh]),
-    ...[...state.network.values()].map(buildNetworkSection),
-    ...[...state.service.values()].flatMap(
-      ({ id }) =>
-        buildServiceSection(
-          state,
-          id,
-          tasks.filter(({ serviceId }) => serviceId === id),
-        ) ?? [],
-    ),
-  ];
-  const nodes = [...state.node.values()].filter(({ name }) => !silent.includes(name));
-  return new Map(
-    nodes.map(({ id }) => {
-      const own = tasks.filter(({ nodeId }) => nodeId === id);
-      const statuses = own.flatMap((task) => state.taskStatus.get(task.id) ?? []);
-      const report = { chain: [], hasCoordinator: false, statuses, routes, stateBackups: [] };
-      return [id, { ...report, tasks: own.map((task) => taskAssignment(state, task)) }];
-    }),
-  );
-}
-
-/** Starts a coordinator from the backup and lets it adopt what the nodes currently run. */
-function restored(now: WorldModel, backup: State, silent: readonly string[] = []): Adoption & { world: WorldModel } {
-  const adoption = adopt(backup, reportsOf(now.state, silent), commandContext(now.nowMs, "restore"));
-  const world = new WorldModel("restored");
-  world.nowMs = now.nowMs;
-  const state: MutableState = copyState(backup);
-  applyChanges(state, adoption.changes);
-  for (const kind of RECORD_KINDS) {
-    const target = world.state[kind] as Map<string, unknown>;
-    target.clear();
-    for (const [id, record] of state[kind]) target.set(id, record);
-  }
-  for (const id of state.node.keys()) world.presence.set(asId(id), "ready");
-  return { ...adoption, world };
-}
-
-function runningIds(world: WorldModel): readonly string[] {
-  return [...world.state.task.values()]
-    .filter(({ id, desired }) => desired === "running" && world.state.taskStatus.get(id)?.state === "running")
-    .map(({ id }) => id)
-    .sort();
-}
 
 /** Advances time and asserts that every task that was running still runs. */
 function expectUntouched(now: WorldModel, { world, notes }: ReturnType<typeof restored>): void {
@@ -309,20 +248,6 @@ describe("images after a restore", () => {
     expect(runningIds(world)).toEqual(runningIds(now));
     return world;
   }
-
-  test("after a coordinator restore, redeploying the same Compose file keeps a stored image that was pushed after the backup", () => {
-    const now = clusterOf(2);
-    const pushAndDeploy = (digit: string): void => {
-      const config = { digest: `sha256:${digit.repeat(64)}`, sizeBytes: 1 };
-      apply(now, addImage({ name: "own.test/same" }, { config, layers: [], platform: "linux/amd64" }));
-      apply(now, deployStack(specOf("own.test/same")));
-    };
-    for (const [id, status] of now.state.nodeStatus) now.state.nodeStatus.set(id, { ...status, protocol: 4 });
-    pushAndDeploy("a");
-    const backup = copyState(now.state);
-    pushAndDeploy("b");
-    expectRedeployKeepsTasks(now, backup, "own.test/same");
-  });
 
   test("after a coordinator restore, redeploying the same Compose file unpins a waiting task from the node where the restore found the task", () => {
     const now = clusterOf(2);

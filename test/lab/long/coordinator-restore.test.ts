@@ -5,6 +5,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { NodeView } from "../../../src/contract/nodes.ts";
+import type { StatusView } from "../../../src/contract/status.ts";
 import type { RecoveryView } from "../../../src/contract/system.ts";
 import { AGENT_BINARY } from "../../../src/ssh/paths.ts";
 import { BINARY, cleanLab, CoordinatorProcess, waitUntil } from "../cluster.ts";
@@ -182,6 +183,44 @@ test("`davit restore` uses the user's SSH key to adopt a node whose agent is fro
   expect(await containers()).toEqual(before);
   await runAgent(BINARY);
   await untilReady();
+  expect(await containers()).toEqual(before);
+});
+
+test("after a restore, the status names a missing job and newer pushed images, and no deployment brings back an older image", async () => {
+  const push = (version: string, names: readonly string[]) =>
+    onFirst(
+      names.map((name) => `docker tag ${lab.registry}/web:${version} ${name} && davit image push ${name}`).join(" && "),
+    );
+  const deployment = (stack: string, services: object): string =>
+    `echo '${JSON.stringify({ services })}' | davit deploy -f - --name ${stack}`;
+  const service = (image: string) => ({ image, deploy: { update_config: { monitor: "0s" } } });
+  const app = (tool: string) => deployment("app", { same: service("own.test/same"), tool: service(tool) });
+  const jobs = deployment("jobs", { report: { image: "own.test/same", "x-davit": { schedule: "0 0 29 2 *" } } });
+  const lacking = async (): Promise<string> =>
+    (JSON.parse(await onFirst("davit status --json")) as StatusView).problems
+      .filter(({ kind }) => kind === "coordinator_lacks_changes")
+      .map(({ summary, reason }) => `${summary}: ${reason}`)
+      .join("\n");
+  await onFirst(`docker pull ${lab.registry}/web:v1 && docker pull ${lab.registry}/web:v2`);
+  await push("v1", ["own.test/same", "tool:1"]);
+  await onFirst(`${app("tool:1")} && davit backup /root/older.tar.gz`);
+  await push("v2", ["own.test/same", "tool:2"]);
+  await onFirst(`${jobs} && ${app("tool:2")}`);
+  const before = await containers();
+  await onFirst("systemctl kill -s KILL davit; systemctl stop davit");
+  expect(await onFirst("davit restore /root/older.tar.gz --yes --force")).toContain("jobs_report is missing");
+  await untilReady();
+  await onFirst(app("tool:2"));
+  expect(await containers()).toEqual(before);
+  expect((await lab.shell("n1", jobs)).stderr).toContain("davit image push own.test/same:latest");
+  expect(await lacking()).toMatch(/stack jobs: .*jobs_report is missing/);
+  expect(await lacking()).toContain("the newest image tool:2");
+  expect(await onFirst("davit status")).not.toContain("did not list their images");
+  await push("v2", ["own.test/same", "tool:2"]);
+  await onFirst(`${jobs} && ${app("tool:2")}`);
+  expect(await lacking()).not.toMatch(/image|jobs|stack app/);
+  await onFirst("davit restore --dismiss");
+  expect(await onFirst("davit status")).not.toContain("was restored to");
   expect(await containers()).toEqual(before);
 });
 

@@ -57,6 +57,8 @@ export interface SessionShared {
   readonly isConnected: boolean;
   /** Returns the names of the coordinator's state backups on this node. */
   listStateBackups(): Promise<readonly string[]>;
+  /** Returns the references of the pushed images on this node, or undefined if Docker does not answer. */
+  listStoredImages(): Promise<readonly string[] | undefined>;
   newNonce(): string;
   /** Returns the agent's token in response to a coordinator's challenge. */
   signChallenge(challenge: string): Promise<string>;

@@ -47,6 +47,7 @@ export class StateReporter {
  */
 async function buildReport(shared: SessionShared): Promise<NodeStateReport> {
   const { assignments, routes, epochs, lease } = shared;
+  const images = await shared.listStoredImages();
   return {
     chain: await epochs.chain(),
     // The lease must also be valid (`isHeld`), because a connection to a machine that has lost power looks open for a
@@ -57,6 +58,7 @@ async function buildReport(shared: SessionShared): Promise<NodeStateReport> {
     routes: Object.values(routes.sections)
       .map(({ content }) => content)
       .filter(({ kind }) => !SECRET_KINDS.has(kind)),
+    ...(images === undefined ? {} : { images }),
     stateBackups: await shared.listStateBackups(),
   };
 }

@@ -7,6 +7,7 @@ import { secretUses } from "../../model/secret.ts";
 import type { Labels, ServiceSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
+import { missingItems } from "../restore.ts";
 import { isEncryptedWith, ownerOfSecret } from "../secret-users.ts";
 
 const SECRET_NAME_PATTERN = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
@@ -70,7 +71,11 @@ export function validateStackSecrets(
     names.add(name);
   }
   for (const name of [...usedNames].sort()) {
-    if (names.has(name) || storedSecrets.has(name)) continue;
+    if (names.has(name)) continue;
+    if (storedSecrets.has(name)) {
+      errors.push(...validateNotOutdated(state, name));
+      continue;
+    }
     const suggestion = closestMatch(name, storedSecrets.keys());
     errors.push({
       code: "not_found",
@@ -80,6 +85,22 @@ export function validateStackSecrets(
     });
   }
   return errors;
+}
+
+/** Returns an error if a restore of the coordinator has brought back an older value of the secret. */
+function validateNotOutdated(state: State, name: string): readonly ValidationError[] {
+  const missing = missingItems(state).find((item) => item.kind === "secret" && item.name === name);
+  if (missing === undefined) return [];
+  const error = {
+    code: "conflict",
+    where: `secrets.${name}`,
+    message: "its value was changed after the backup that the coordinator was restored from",
+    hint:
+      missing.stack === undefined
+        ? `set it again: davit secret create --replace ${name}`
+        : `first deploy the stack ${missing.stack}, which has the value`,
+  } as const;
+  return [error];
 }
 
 /** Returns an error if this stack may not set an existing secret to this value. */

@@ -3,6 +3,7 @@
 // returns the same steps. Pure.
 
 import { DavitError } from "../../model/errors.ts";
+import type { MissingItem } from "../../model/restore.ts";
 import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import type { DeployStepView } from "../../../contract/stacks.ts";
 import type { State } from "../../model/world.ts";
@@ -18,6 +19,7 @@ import { backupWarnings, deployWarnings, serviceWarnings } from "./deploy-warnin
 import { resolveFolderVolumes } from "../volumes/folder-volumes.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
 import { withStoredImage } from "../images.ts";
+import { resolvingMissing } from "../restore.ts";
 import { createAddressAllocator } from "../service-address.ts";
 import { assignPublishedPorts } from "../published-ports.ts";
 import type { IncomingSecret } from "../checks/check-secrets.ts";
@@ -55,7 +57,9 @@ export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret
     removeNetworks(deploy, new Set(spec.networks.map((network) => network.name)));
     const outcome = deploy.changeSet.finish(undefined);
     const warnings = [...deploy.warnings, ...backupWarnings(state, outcome.changes, spec)];
-    return { ...outcome, result: { stack: spec.name, steps: deploy.steps, warnings } };
+    const isResolved = (item: MissingItem): boolean => isPartOfStack(item, spec.name) || isSent(item, spec, secrets);
+    const result = { stack: spec.name, steps: deploy.steps, warnings };
+    return resolvingMissing(state, isResolved, { ...outcome, result });
   };
 }
 
@@ -79,8 +83,20 @@ export function deployPartOfStack(desired: StackSpec, secrets: readonly Incoming
     for (const volume of spec.volumes) deployVolume(deploy, volume);
     for (const service of spec.services) deployService(deploy, service, allServices);
     deploy.warnings.push(...missingDependencyWarnings(spec.services, allServices));
-    return deploy.changeSet.finish({ stack: spec.name, steps: deploy.steps, warnings: deploy.warnings });
+    const outcome = deploy.changeSet.finish({ stack: spec.name, steps: deploy.steps, warnings: deploy.warnings });
+    return resolvingMissing(state, (item) => isSent(item, spec, secrets), outcome);
   };
+}
+
+/** Whether the stack's Compose file decides about something that is missing since a restore. */
+function isPartOfStack(item: MissingItem, stack: string): boolean {
+  return item.kind !== "image" && item.stack === stack;
+}
+
+/** Whether a deployment contains something that is missing since a restore. */
+function isSent(item: MissingItem, { services }: StackSpec, secrets: readonly IncomingSecret[]): boolean {
+  const sent: readonly { readonly name: string }[] = { service: services, secret: secrets, image: [] }[item.kind];
+  return sent.some(({ name }) => name === item.name);
 }
 
 /**
@@ -232,10 +248,7 @@ export function removeStack(input: {
     }
     const warnings = removedVolumes.flatMap((volume) => removeStackVolume(deploy, volume));
     if (keptNames.length > 0) warnings.push(`these volumes stay: ${keptNames.join(", ")}`);
-    return deploy.changeSet.finish({
-      stack: input.name,
-      steps: deploy.steps,
-      warnings: [...deploy.warnings, ...warnings],
-    });
+    const result = { stack: input.name, steps: deploy.steps, warnings: [...deploy.warnings, ...warnings] };
+    return resolvingMissing(state, (item) => isPartOfStack(item, input.name), deploy.changeSet.finish(result));
   };
 }

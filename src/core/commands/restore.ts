@@ -1,0 +1,54 @@
+// Maintains the list of what the state lacks since the coordinator was restored. Deployments, pushes and new values of
+// secrets remove their entries, and the user can dismiss the rest. Pure.
+
+import { clusterOf } from "../facts/nodes.ts";
+import { DavitError } from "../model/errors.ts";
+import type { MissingImage, MissingItem } from "../model/restore.ts";
+import type { State } from "../model/world.ts";
+import { ChangeSet } from "./change-set.ts";
+import type { Command, CommandOutcome } from "./command.ts";
+
+export function missingItems(state: State): readonly MissingItem[] {
+  const [cluster] = state.cluster.values();
+  return cluster?.restore?.missing ?? [];
+}
+
+export function missingImages(state: State): readonly MissingImage[] {
+  return missingItems(state).filter((item) => item.kind === "image");
+}
+
+/** Adds to a command's outcome the removal of the entries that the command resolves. */
+export function resolvingMissing<Result>(
+  state: State,
+  isResolved: (item: MissingItem) => boolean,
+  outcome: CommandOutcome<Result>,
+): CommandOutcome<Result> {
+  if (!missingItems(state).some(isResolved)) return outcome;
+  // The command may have changed the cluster's record too.
+  const cluster =
+    outcome.changes
+      .flatMap((change) => (change.op === "put" && change.kind === "cluster" ? change.record : []))
+      .at(-1) ?? clusterOf(state);
+  if (cluster.restore === undefined) return outcome;
+  const restore = { ...cluster.restore, missing: cluster.restore.missing.filter((item) => !isResolved(item)) };
+  return { ...outcome, changes: [...outcome.changes, { op: "put", kind: "cluster", record: { ...cluster, restore } }] };
+}
+
+/** Deletes the record of the last restore, and returns the entries that were not resolved. Throws `not_found`. */
+export function dismissRestore(): Command<readonly MissingItem[]> {
+  return (state) => {
+    const { restore, ...cluster } = clusterOf(state);
+    if (restore === undefined)
+      throw new DavitError("not_found", "there are no warnings of a restore to dismiss", {
+        hint: "list the cluster's problems: davit status",
+      });
+    const changeSet = new ChangeSet();
+    changeSet.change({ op: "put", kind: "cluster", record: cluster });
+    changeSet.event({
+      type: "coordinator.restore_dismissed",
+      subject: { kind: "cluster", id: cluster.id, name: cluster.name },
+      message: "the warnings of the last restore were dismissed",
+    });
+    return changeSet.finish(restore.missing);
+  };
+}

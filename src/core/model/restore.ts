@@ -1,0 +1,38 @@
+// Defines the record of the last restore of the coordinator: what the nodes knew and the restored state lacks. It is
+// stored, because the nodes forget it as soon as the restored coordinator connects. Types only.
+
+import type { ServiceId } from "./ids.ts";
+
+/** A service that is missing, or whose settings on the nodes were different. A deployment resolves it. */
+export type MissingService = {
+  readonly kind: "service";
+  readonly name: string;
+  readonly stack?: string;
+  /** Set if the restored state has the service. The entry then applies only as long as the service exists. */
+  readonly serviceId?: ServiceId;
+  /** A sentence without a full stop. */
+  readonly description: string;
+};
+
+/** A secret whose newest value is only on the nodes. `stack` is set if that stack's deployments send the value. */
+export type MissingSecret = { readonly kind: "secret"; readonly name: string; readonly stack?: string };
+
+/** An image that was pushed after the backup. `stack` is set if its name applies only in that stack. */
+export type MissingImage = {
+  readonly kind: "image";
+  readonly name: string;
+  readonly stack?: string;
+  readonly reference: string;
+};
+
+export type MissingItem = MissingService | MissingSecret | MissingImage;
+
+export type RestoreRecord = {
+  /** When the backup was made, in ISO 8601. Absent if the coordinator kept the data that it had. */
+  readonly backupTime?: string;
+  readonly missing: readonly MissingItem[];
+  /** The services and jobs that had no running task, so the nodes could not confirm their version. */
+  readonly uncheckedServices: readonly string[];
+  /** The nodes that did not answer, or did not list their images. */
+  readonly uncheckedNodes: readonly string[];
+};

@@ -1,0 +1,109 @@
+// Finds the problems that remain after the coordinator was restored from an older state: what is known to be missing,
+// grouped by the command that brings it back, and what davit cannot know. `davit restore` prints the same texts. Pure.
+
+import type { ClusterProblem } from "../../contract/status.ts";
+import { functionStackName } from "../model/function.ts";
+import { shortReference } from "../model/image.ts";
+import type { Cluster } from "../model/records.ts";
+import type { MissingItem, RestoreRecord } from "../model/restore.ts";
+import { problemOf, subjectOf } from "./problem.ts";
+
+/** Keeps a sentence readable in a cluster with many jobs. */
+const MAX_LISTED_NAMES = 10;
+
+export type MissingGroup = {
+  /** What the coordinator lacks, such as "changes to the stack shop". It identifies the group. */
+  readonly title: string;
+  readonly stack?: string;
+  readonly reason: string;
+  readonly remedy: string;
+};
+
+export function restoreProblems(
+  { restore, uncheckedHosts = [] }: Pick<Cluster, "restore" | "uncheckedHosts">,
+  hostName: string,
+  serviceIds: readonly string[],
+): readonly ClusterProblem[] {
+  if (restore === undefined) return [];
+  const coordinator = { id: "coordinator", name: hostName };
+  const items = restore.missing.filter(
+    (item) => item.kind !== "service" || item.serviceId === undefined || serviceIds.includes(item.serviceId),
+  );
+  const hosts = uncheckedHosts
+    .filter(({ isUnknown }) => isUnknown === true)
+    .map(({ name, host }): MissingGroup => ({
+      title: `the node ${name}`,
+      reason: "it joined after the backup was made",
+      remedy: `Run davit node add root@${host}. If it is gone for good, run davit node confirm-dead ${name}.`,
+    }));
+  return [
+    ...[...groupMissing(items), ...hosts].map(({ title, reason, remedy, ...stack }) =>
+      problemOf(
+        subjectOf("coordinator", { ...coordinator, ...stack }),
+        { kind: "coordinator_lacks_changes", severity: "warning", summary: `lacks ${title}`, reason, remedy },
+        title.replaceAll(" ", "-"),
+      ),
+    ),
+    problemOf(subjectOf("coordinator", coordinator), {
+      kind: "coordinator_restored",
+      severity: "warning",
+      summary: restore.backupTime === undefined ? "was restored" : `was restored to its state of ${restore.backupTime}`,
+      reason: describeUnknown(restore),
+      remedy:
+        "Repeat the changes that you made since, and deploy the stacks that you changed. davit events --type coordinator.restored shows what the restore found. Then run davit restore --dismiss.",
+    }),
+  ];
+}
+
+/** Says which later changes leave no trace on the nodes. */
+export function describeUnknown({ uncheckedServices, uncheckedNodes }: RestoreRecord): string {
+  return [
+    "davit cannot know of later changes to tokens (a revoked token is valid again), certificates, registry logins, notifications and the settings of nodes, nor of secrets and pushed images that no node has",
+    ...(uncheckedServices.length === 0
+      ? []
+      : [`These have no running task, so their version and schedule may be outdated: ${listOf(uncheckedServices)}`]),
+    ...(uncheckedNodes.length === 0 ? [] : [`These nodes did not list their images: ${listOf(uncheckedNodes)}`]),
+  ].join(". ");
+}
+
+function listOf(names: readonly string[]): string {
+  const rest = names.length - MAX_LISTED_NAMES;
+  return `${names.slice(0, MAX_LISTED_NAMES).join(", ")}${rest > 0 ? ` and ${rest} more` : ""}`;
+}
+
+export function groupMissing(items: readonly MissingItem[]): readonly MissingGroup[] {
+  return [...Map.groupBy(items, titleOf)].flatMap(([title, group]) => {
+    const [first] = group;
+    if (first === undefined) return [];
+    const stack = first.stack === undefined ? {} : { stack: first.stack };
+    return { title, ...stack, reason: group.map(reasonOf).join("; "), remedy: remedyOf(first) };
+  });
+}
+
+function titleOf({ kind, name, stack }: MissingItem): string {
+  if (stack === undefined) return kind === "service" ? `changes to the service ${name}` : `the newest ${kind} ${name}`;
+  return kind === "image" ? `the newest image ${name} of the stack ${stack}` : `changes to the stack ${stack}`;
+}
+
+function reasonOf(item: MissingItem): string {
+  switch (item.kind) {
+    case "service":
+      return item.description;
+    case "secret":
+      return `the secret ${item.name} got a value after the backup was made`;
+    case "image":
+      return `${shortReference(item.reference)} was pushed after the backup was made`;
+  }
+}
+
+function remedyOf({ kind, name, stack }: MissingItem): string {
+  if (kind === "image")
+    return `Send it again: davit image push ${name}${stack === undefined ? "" : ` --stack ${stack}`}, or davit deploy --build. Until then, jobs and services without a running task may start with an older image.`;
+  if (stack === undefined)
+    return kind === "secret"
+      ? `Set it again: davit secret create --replace ${name}. Until then, stacks that use it cannot be deployed.`
+      : "Deploy it again.";
+  return stack.startsWith(functionStackName(""))
+    ? "Deploy the function again: davit function deploy."
+    : `Deploy the stack again: davit deploy --name ${stack}.`;
+}

@@ -1,0 +1,352 @@
+// Tests what a restored coordinator reports as missing, and that no deployment brings back an older image or secret.
+
+import { describe, expect, test } from "vitest";
+import type { IncomingSecret } from "../../../src/core/commands/checks/check-secrets.ts";
+import type { Command } from "../../../src/core/commands/command.ts";
+import { addImage, keptReferences, removeImage } from "../../../src/core/commands/images.ts";
+import { dismissRestore } from "../../../src/core/commands/restore.ts";
+import { putSecret } from "../../../src/core/commands/secrets.ts";
+import { removeService, rollbackService, updateService } from "../../../src/core/commands/services.ts";
+import { deployPartOfStack, deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
+import { clusterOf } from "../../../src/core/facts/nodes.ts";
+import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
+import { applyChanges, copyState, type State } from "../../../src/core/model/world.ts";
+import { restoreProblems } from "../../../src/core/problems/restore.ts";
+import { adopt } from "../../../src/core/restore/adopt.ts";
+import { holdVolumes } from "../../../src/core/restore/hold-volumes.ts";
+import { recordMissing } from "../../../src/core/restore/record-missing.ts";
+import { commandContext } from "../../fakes/command-context.ts";
+import { serviceOf, stackOf } from "../../fakes/stacks.ts";
+import { JOB, template, UNTIL_DONE, type WorldModel } from "../../fakes/world-model.ts";
+import { clusterOf as modelOf, reportsOf, runningIds, startedWith } from "./restored-world.ts";
+
+const ROUTE = { host: "shop.test", path: "/", port: 80, tls: "off" } as const;
+
+function apply<Result>(world: WorldModel, command: Command<Result>): Result {
+  const { changes, result } = command(world.state, commandContext(world.nowMs, `${world.nowMs}`));
+  applyChanges(world.state, changes);
+  world.run(30_000);
+  return result;
+}
+
+/** Deploys a stack, and lets the tasks of its jobs succeed. */
+function deploy(world: WorldModel, ...services: readonly ServiceSpec[]): void {
+  apply(world, deployStack(stackOf(services[0]?.stack ?? "", services)));
+  for (const { id, run, desired } of world.state.task.values())
+    if (run !== undefined && desired === "running")
+      world.status(id, { state: "complete", exitCode: 0, exhausted: true });
+  world.run(5_000);
+}
+
+/** Pushes the image whose content is identified by `digit`, and returns its reference. */
+function push(world: WorldModel, name: string, digit: string, stack?: string): string {
+  const config = { digest: `sha256:${digit.repeat(64)}`, sizeBytes: 1 };
+  return apply(world, addImage({ name, stack }, { config, layers: [], platform: "linux/amd64" })).reference;
+}
+
+function restore(now: WorldModel, backup: State, silent: readonly string[] = []): ReturnType<typeof startedWith> {
+  const reports = reportsOf(now.state, silent);
+  const adoption = holdVolumes(backup, reports, adopt(backup, reports, commandContext(now.nowMs, "restore")));
+  return startedWith(now, backup, recordMissing(backup, reports, adoption, "2026-01-31T00:00:00Z"));
+}
+
+function problemsOf({ state }: WorldModel): ReturnType<typeof restoreProblems> {
+  return restoreProblems(clusterOf(state), "n1", [...state.service.keys()]);
+}
+
+function lacking(world: WorldModel): readonly string[] {
+  return problemsOf(world)
+    .filter(({ kind }) => kind === "coordinator_lacks_changes")
+    .map(({ summary, reason }) => `${summary}: ${reason}`);
+}
+
+const web = (image = "web:v1", stack = "shop"): ServiceSpec => serviceOf(stack, "web", { image });
+
+/** A job that runs at each deployment. */
+function job(name: string, image = "job:1"): ServiceSpec {
+  const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
+  return { ...serviceOf("shop", name, { mode, image, template: { restart: UNTIL_DONE } }), job: JOB };
+}
+
+function yearlyJob(name: string, image?: string): ServiceSpec {
+  return { ...job(name, image), job: { ...JOB, schedule: { cron: "0 0 1 6 *", timezone: "UTC" } } };
+}
+
+function sleeper(image = "api:1"): ServiceSpec {
+  return { ...serviceOf("shop", "api", { image }), scale: { min: 0, idleMs: 10_000, ports: [80] }, ingress: [ROUTE] };
+}
+
+function fallAsleep(world: WorldModel): void {
+  for (const service of world.state.service.values())
+    if (service.name === "shop_api") world.state.service.set(service.id, { ...service, idleReplicas: 0 });
+  world.run(60_000);
+}
+
+describe("services after a restore", () => {
+  test("if the nodes match the backup, only what davit cannot know is reported", () => {
+    const now = modelOf(3);
+    push(now, "app:1", "a");
+    deploy(now, web("app:1"), job("seed"), yearlyJob("report"), sleeper());
+    fallAsleep(now);
+    const { world } = restore(now, copyState(now.state), ["n3"]);
+    expect(problemsOf(world)).toMatchObject([{ kind: "coordinator_restored" }]);
+    expect(problemsOf(world)[0]?.reason).toMatch(
+      /revoked token .* outdated: shop_api, shop_report, shop_seed\. These nodes did not list their images: n3$/,
+    );
+  });
+
+  test("jobs and sleeping services that the backup lacks are named until their stack is deployed again", () => {
+    const now = modelOf(2);
+    deploy(now, web());
+    const backup = copyState(now.state);
+    const services = [web(), job("seed"), yearlyJob("report"), sleeper()];
+    deploy(now, ...services);
+    fallAsleep(now);
+    const { world, notes } = restore(now, backup);
+    expect(lacking(world)).toEqual([
+      "lacks changes to the stack shop: the sleeping service shop_api (shop.test) is missing; the job or service shop_report is missing; the job shop_seed is missing",
+    ]);
+    expect(notes.join()).toContain("shop_seed is missing. Deploy the stack again: davit deploy --name shop");
+    deploy(world, web("web:v1", "blog"));
+    apply(world, deployPartOfStack(stackOf("shop", [sleeper()])));
+    expect(lacking(world)).toEqual([expect.stringMatching(/shop: the job or service shop_report/)]);
+    deploy(world, ...services);
+    expect(lacking(world)).toEqual([]);
+  });
+
+  test("a new job that is running is adopted, and named because its settings are unknown", () => {
+    const now = modelOf(2);
+    const backup = copyState(now.state);
+    apply(now, deployStack(stackOf("shop", [job("seed")])));
+    expect(lacking(restore(now, backup).world)).toEqual([expect.stringContaining("shop_seed lacks its schedule")]);
+  });
+
+  test("a second restore keeps what the first one found, although the nodes have forgotten it", () => {
+    const now = modelOf(2);
+    const backup = copyState(now.state);
+    deploy(now, yearlyJob("report"));
+    const { world } = restore(now, backup);
+    expect(lacking(restore(world, copyState(world.state)).world)).toEqual([expect.stringContaining("shop_report")]);
+  });
+
+  test("a job whose newer version has run is named, and an update that was rolled back is not", () => {
+    const now = modelOf(2);
+    deploy(now, web(), job("seed"));
+    const backup = copyState(now.state);
+    deploy(now, web("web:v2"), job("seed", "job:2"));
+    apply(now, rollbackService({ ref: "shop_web" }));
+    expect(lacking(restore(now, backup).world)).toEqual([
+      "lacks changes to the stack shop: shop_seed lacks its newest version",
+    ]);
+  });
+
+  test.each([
+    ["routes (shop.test)", { ingress: [{ ...ROUTE, sticky: true }] }],
+    ["routes (none)", { ingress: [] }],
+    ["network policy", { reach: { policy: [] } }],
+    ["settings for scaling to zero", { scale: { min: 0, idleMs: 10_000, ports: [80] } }],
+  ] as const)("a change that replaced no task is named: %s", (text, change) => {
+    const now = modelOf(2);
+    deploy(now, { ...web(), ingress: [ROUTE] });
+    const backup = copyState(now.state);
+    deploy(now, { ...web(), ingress: [ROUTE], ...change });
+    const { world } = restore(now, backup);
+    expect(lacking(world)).toEqual([`lacks changes to the stack shop: shop_web lacks its newest ${text}`]);
+    apply(world, removeStack({ name: "shop", volumes: false }));
+    expect(clusterOf(world.state).restore?.missing).toEqual([]);
+  });
+
+  test("a job that was removed after the backup is named until it is removed again", () => {
+    const now = modelOf(2);
+    deploy(now, web(), yearlyJob("report"));
+    const backup = copyState(now.state);
+    deploy(now, web());
+    const { world } = restore(now, backup);
+    expect(lacking(world)).toEqual([expect.stringMatching(/shop_report is back.*davit service rm shop_report/)]);
+    apply(world, removeService({ ref: "shop_report" }));
+    expect(lacking(world)).toEqual([]);
+  });
+
+  test("a running service is named if its configs are only on the nodes", () => {
+    const now = modelOf(2);
+    const mounts = [{ kind: "config", config: "c".repeat(64), name: "c", target: "/c", mode: 0o444 }] as const;
+    const backup = copyState(now.state);
+    now.deploy("web", { kind: "global" }, template({ container: { ...template().container, mounts } }));
+    now.run(20_000);
+    expect(lacking(restore(now, backup).world)).toEqual([
+      expect.stringContaining("web lacks the files of its configs"),
+    ]);
+  });
+
+  test("a node that joined after the backup is named, and so is a dashboard that was enabled since", () => {
+    const now = modelOf(2);
+    const backup = copyState(now.state);
+    now.node("n3");
+    now.state.cluster.set("cluster", { ...clusterOf(now.state), dashboard: { host: "davit.test", tls: "auto" } });
+    const { world, notes } = restore(now, backup);
+    expect(lacking(world)).toEqual(["lacks the node n3: it joined after the backup was made"]);
+    expect(notes.join()).toContain("the dashboard is no longer served at davit.test");
+  });
+});
+
+describe("pushed images after a restore", () => {
+  /** Returns a cluster whose service runs the image `app:1`, and a backup of it. */
+  function deployed(...services: readonly ServiceSpec[]): { now: WorldModel; backup: State } {
+    const now = modelOf(2);
+    push(now, "app:1", "a");
+    deploy(now, ...services);
+    return { now, backup: copyState(now.state) };
+  }
+
+  test.each(["app:1", "app:2"])(
+    "a deployment keeps the running image that was pushed as %s after the backup",
+    (name) => {
+      const { now, backup } = deployed(web("app:1"));
+      push(now, name, "b");
+      deploy(now, web(name));
+      const { world } = restore(now, backup);
+      deploy(world, web(name));
+      expect(runningIds(world)).toEqual(runningIds(now));
+      expect(lacking(world)).toEqual([expect.stringContaining(`lacks the newest image ${name}`)]);
+      push(world, name, "b");
+      deploy(world, web(name));
+      expect(runningIds(world)).toEqual(runningIds(now));
+      expect(lacking(world)).toEqual([]);
+    },
+  );
+
+  test.each(["app:1", "app:2"])(
+    "a job whose image %s was pushed after the backup cannot be deployed until the image is pushed again, and the nodes keep it",
+    (name) => {
+      const { now, backup } = deployed(yearlyJob("report", "app:1"));
+      const reference = push(now, name, "b");
+      deploy(now, yearlyJob("report", name));
+      const { world } = restore(now, backup);
+      const message = `its image ${name} was pushed after the backup`;
+      expect(() => deploy(world, yearlyJob("report", name))).toThrow(message);
+      expect(() => apply(world, updateService({ ref: "shop_report", patch: { image: name } }))).toThrow(message);
+      expect(keptReferences(world.state)).toContain(reference);
+      push(world, name, "b");
+      deploy(world, yearlyJob("report", name));
+      expect([...world.state.serviceVersion.values()].at(-1)?.spec.template.container.image).toBe(reference);
+    },
+  );
+
+  test("a job gets the newer image that its stack runs, but another stack gets neither that nor the registry's", () => {
+    const { now, backup } = deployed(web("app:1"), yearlyJob("report", "app:1"));
+    const reference = push(now, "app:1", "b");
+    deploy(now, web("app:1"), yearlyJob("report", "app:1"));
+    const { world } = restore(now, backup);
+    deploy(world, web("app:1"), yearlyJob("report", "app:1"));
+    expect([...world.state.serviceVersion.values()].at(-1)?.spec).toMatchObject({
+      name: "shop_report",
+      template: { container: { image: reference } },
+    });
+    push(world, "app:1", "c", "shop");
+    expect(() => deploy(world, web("app:1", "blog"))).toThrow("was pushed after the backup");
+    apply(world, dismissRestore());
+    deploy(world, web("app:1", "blog"));
+    expect([...world.state.serviceVersion.values()].at(-1)?.spec.template.container.image).toBe("app:1");
+  });
+
+  test("if the nodes have two newer images of one name, each service keeps its own, and a new service gets neither", () => {
+    const { now, backup } = deployed(web("app:1"));
+    const worker = serviceOf("shop", "worker", { image: "app:1" });
+    push(now, "app:1", "b");
+    deploy(now, web("app:1"), worker);
+    push(now, "app:1", "c");
+    apply(now, deployPartOfStack(stackOf("shop", [worker])));
+    const { world } = restore(now, backup);
+    deploy(world, web("app:1"), worker);
+    expect(runningIds(world)).toEqual(runningIds(now));
+    expect(() => deploy(world, web("app:1"), worker, yearlyJob("report", "app:1"))).toThrow("shop_report: its image");
+  });
+
+  test("a newer build of one stack leaves another stack's image of the same name alone", () => {
+    const now = modelOf(2);
+    for (const stack of ["shop", "blog"]) {
+      push(now, "app:1", "a", stack);
+      deploy(now, web("app:1", stack));
+    }
+    const backup = copyState(now.state);
+    push(now, "app:1", "b", "shop");
+    deploy(now, web("app:1"));
+    const { world } = restore(now, backup);
+    deploy(world, web("app:1", "blog"));
+    expect(runningIds(world)).toEqual(runningIds(now));
+    expect(problemsOf(world)[0]?.remedy).toContain("davit image push app:1 --stack shop");
+    push(world, "app:1", "b", "shop");
+    expect(lacking(world)).toEqual([]);
+  });
+
+  test("a deployment keeps an earlier image that was pushed once more after the backup", () => {
+    const { now } = deployed(web("app:1"));
+    push(now, "app:1", "b");
+    deploy(now, web("app:1"));
+    const backup = copyState(now.state);
+    push(now, "app:1", "a");
+    deploy(now, web("app:1"));
+    const { world } = restore(now, backup);
+    deploy(world, web("app:1"));
+    expect(runningIds(world)).toEqual(runningIds(now));
+  });
+
+  test("a deployment does not bring back a pushed image that the registry's image replaced after the backup", () => {
+    const { now, backup } = deployed(web("app:1"));
+    apply(now, removeImage({ name: "app:1" }));
+    deploy(now, web("app:1"));
+    const { world } = restore(now, backup);
+    deploy(world, web("app:1"));
+    expect(runningIds(world)).toEqual(runningIds(now));
+  });
+});
+
+describe("secrets after a restore", () => {
+  const secretOf = (name: string, id: string): IncomingSecret => ({ name, value: { id, sealed: id, isText: true } });
+
+  function using(...secrets: readonly string[]): ServiceSpec {
+    const secretEnv = secrets.map((secret) => ({ variable: secret.toUpperCase(), secret }));
+    return serviceOf("shop", "web", { template: { container: { ...template().container, secretEnv } } });
+  }
+
+  test("a stack cannot be deployed with the older values of shared secrets, and setting them again replaces no task", () => {
+    const now = modelOf(2);
+    const setBoth = (world: WorldModel, suffix: string): void => {
+      for (const name of ["key", "token"]) apply(world, putSecret(secretOf(name, `${name}-${suffix}`), true));
+    };
+    setBoth(now, "old");
+    deploy(now, using("key", "token"));
+    const backup = copyState(now.state);
+    setBoth(now, "new");
+    const { world } = restore(now, backup);
+    expect(lacking(world)).toEqual([expect.stringContaining("secret key"), expect.stringContaining("secret token")]);
+    expect(() => deploy(world, using("key"))).toThrow("its value was changed after the backup");
+    setBoth(world, "new");
+    deploy(world, using("key", "token"));
+    expect(runningIds(world)).toEqual(runningIds(now));
+    expect(lacking(world)).toEqual([]);
+  });
+
+  test("a user can choose the older value of a secret by setting it again", () => {
+    const now = modelOf(2);
+    apply(now, putSecret(secretOf("key", "old"), true));
+    deploy(now, using("key"));
+    const backup = copyState(now.state);
+    apply(now, putSecret(secretOf("key", "new"), true));
+    const { world } = restore(now, backup);
+    apply(world, putSecret(secretOf("key", "old"), true));
+    expect(lacking(world)).toEqual([]);
+    expect(runningIds(world).filter((id) => runningIds(now).includes(id))).toEqual([]);
+  });
+
+  test("a stack's own secret is named with its stack, whose deployment brings it back", () => {
+    const now = modelOf(2);
+    const backup = copyState(now.state);
+    const deployment = deployStack(stackOf("shop", [using("shop_key")]), [secretOf("shop_key", "new")]);
+    apply(now, deployment);
+    const { world } = restore(now, backup);
+    expect(lacking(world)).toEqual([expect.stringMatching(/stack shop: the secret shop_key/)]);
+    apply(world, deployment);
+    expect(lacking(world)).toEqual([]);
+  });
+});

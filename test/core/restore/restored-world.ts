@@ -1,0 +1,89 @@
+// Builds the reports of a modelled cluster's nodes, and a second cluster whose coordinator starts from a backup.
+
+import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
+import { keptReferences } from "../../../src/core/commands/images.ts";
+import { asId, type NodeId } from "../../../src/core/model/ids.ts";
+import type { NodeStateReport } from "../../../src/core/model/node-state-report.ts";
+import type { RoutesSection } from "../../../src/core/model/routes.ts";
+import { applyChanges, copyState, type MutableState, RECORD_KINDS, type State } from "../../../src/core/model/world.ts";
+import { adopt, type Adoption } from "../../../src/core/restore/adopt.ts";
+import { buildMeshSection, buildNetworkSection } from "../../../src/core/routes/cluster-routes.ts";
+import { buildDashboardSection, buildIngressSection } from "../../../src/core/routes/ingress-routes.ts";
+import { buildServiceSection } from "../../../src/core/routes/service-routes.ts";
+import { commandContext } from "../../fakes/command-context.ts";
+import { WorldModel } from "../../fakes/world-model.ts";
+
+export function clusterOf(nodes: number): WorldModel {
+  const world = new WorldModel();
+  for (let number = 1; number <= nodes; number++) world.node(`n${number}`);
+  return world;
+}
+
+/** Returns the reports that the nodes of a cluster would send. */
+export function reportsOf(state: State, silent: readonly string[] = []): ReadonlyMap<NodeId, NodeStateReport> {
+  const tasks = [...state.task.values()];
+  const mesh = buildMeshSection(state);
+  const routes: readonly RoutesSection[] = [
+    ...[
+      buildDashboardSection(state),
+      ...[...state.service.values()].map(({ id }) => buildIngressSection(state, id)),
+    ].filter((section) => section !== undefined),
+    ...(mesh === undefined ? [] : [mesh]),
+    ...[...state.network.values()].map(buildNetworkSection),
+    ...[...state.service.values()].flatMap(
+      ({ id }) =>
+        buildServiceSection(
+          state,
+          id,
+          tasks.filter(({ serviceId }) => serviceId === id),
+        ) ?? [],
+    ),
+  ];
+  const nodes = [...state.node.values()].filter(({ name }) => !silent.includes(name));
+  return new Map(
+    nodes.map(({ id }) => {
+      const own = tasks.filter(({ nodeId }) => nodeId === id);
+      const statuses = own.flatMap((task) => state.taskStatus.get(task.id) ?? []);
+      const report = {
+        chain: [],
+        hasCoordinator: false,
+        statuses,
+        routes,
+        stateBackups: [],
+        images: [...keptReferences(state)],
+      };
+      return [id, { ...report, tasks: own.map((task) => taskAssignment(state, task)) }];
+    }),
+  );
+}
+
+/** Starts a coordinator from the backup and lets it adopt what the nodes currently run. */
+export function restored(
+  now: WorldModel,
+  backup: State,
+  silent: readonly string[] = [],
+): Adoption & { world: WorldModel } {
+  return startedWith(now, backup, adopt(backup, reportsOf(now.state, silent), commandContext(now.nowMs, "restore")));
+}
+
+/** Starts a coordinator from the backup with these changes. */
+export function startedWith(now: WorldModel, backup: State, adoption: Adoption): Adoption & { world: WorldModel } {
+  const world = new WorldModel("restored");
+  world.nowMs = now.nowMs;
+  const state: MutableState = copyState(backup);
+  applyChanges(state, adoption.changes);
+  for (const kind of RECORD_KINDS) {
+    const target = world.state[kind] as Map<string, unknown>;
+    target.clear();
+    for (const [id, record] of state[kind]) target.set(id, record);
+  }
+  for (const id of state.node.keys()) world.presence.set(asId(id), "ready");
+  return { ...adoption, world };
+}
+
+export function runningIds(world: WorldModel): readonly string[] {
+  return [...world.state.task.values()]
+    .filter(({ id, desired }) => desired === "running" && world.state.taskStatus.get(id)?.state === "running")
+    .map(({ id }) => id)
+    .sort();
+}
