@@ -3,13 +3,14 @@
 
 import type { ProgressView } from "../contract/system.ts";
 import { unmetDependency } from "../core/facts/dependencies.ts";
-import { engineCondition, isAnyNodeSilent } from "../core/facts/nodes.ts";
+import { engineCondition, isAnyNodeSilent, isAnyWatchdogUntested } from "../core/facts/nodes.ts";
 import { CLEAN_EXIT_RESTART_HINT } from "../core/facts/restarts.ts";
 import { isPaused } from "../core/facts/rollouts.ts";
 import {
   failedAttempts,
   hasEndedEarly,
   hasFailed,
+  hasTaskLease,
   isCurrent,
   hasTerminated,
   isCompleted,
@@ -188,7 +189,9 @@ function serviceOutcome(
   const placementFailure = placementFailureMessage(world, summary);
   if (placementFailure !== undefined) {
     // A silent (unresponsive) node is not lost yet, and may still run the task.
-    const done = !hasStartingTask(world, summary) && !isAnyNodeSilent(world);
+    const mayFitSoon =
+      isAnyNodeSilent(world) || (summary.version.spec.template.onLeaseLost === "stop" && isAnyWatchdogUntested(world));
+    const done = !hasStartingTask(world, summary) && !mayFitSoon;
     return { state: "unplaceable", done, ok: false, message: placementFailure };
   }
   const isRollingBack = service.isRollback && !hasRolloutEnded;
@@ -370,7 +373,9 @@ function isAboutToBeReplaced(world: World, { service, version }: ServiceSummary,
  */
 function waitsForPredecessor(world: World, task: Task): boolean {
   const predecessor = task.replaces === undefined ? undefined : world.state.task.get(task.replaces);
-  if (predecessor === undefined || isOnLostNode(world, predecessor)) return false;
+  // A task with a lease also waits for the task of a removed service with the same name.
+  if (predecessor === undefined) return hasTaskLease(world, task) && task.waitsFor === "task";
+  if (isOnLostNode(world, predecessor)) return false;
   return isStopping(predecessor) && task.waitsFor === "task";
 }
 

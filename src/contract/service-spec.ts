@@ -144,11 +144,10 @@ const templateSchema = z.strictObject({
   settleMs: durationMs,
   /**
    * What a node does with the task when the node is cut off from the coordinator and the lease expires. `keep` leaves
-   * the task running. `stop` stops the task, so that two copies of a replica never run at the same time. davit rejects
-   * `stop` until nodes have a watchdog that enforces it.
+   * the task running. `stop` stops the task, so that two copies of a replica never run at the same time.
    */
   onLeaseLost: z.enum(["keep", "stop"]),
-  /** Only with `onLeaseLost: stop`: how long a node runs the task without a lease renewal. Default: 60 s. */
+  /** Only with `onLeaseLost: stop`: how long a node runs the task without a lease renewal, from 20 s to 1 h. Default: 60 s. */
   leaseMs: optional(durationMs),
 });
 export type TaskTemplate = Infer<typeof templateSchema>;

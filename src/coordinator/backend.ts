@@ -14,7 +14,7 @@ import type { JoinProgress } from "../contract/nodes.ts";
 import type { State, World } from "../core/model/world.ts";
 import type { ExecQuery, LogQuery } from "../core/protocol/agent-api.ts";
 import { engineCondition, nodesAtSameAddress } from "../core/facts/nodes.ts";
-import { hasReleasedResources, isCompleted } from "../core/facts/tasks.ts";
+import { hasReleasedResources, isCompleted, isPresent, leasedTasks } from "../core/facts/tasks.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { NextRunTime } from "../core/model/job.ts";
 import type { Hasher } from "../ports/hasher.ts";
@@ -305,6 +305,10 @@ async function drainAndRemoveNode(
     if (!options.force) throw error;
     const message = `${node.name} was not cleaned; davit tries again when the host answers: ${reasonOf(error)}`;
     report({ step: "remove", state: "skipped", message, elapsedMs: 0 });
+    if (leasedTasks(queue.state).some((task) => task.nodeId === id && isPresent(queue.state, task))) {
+      const warning = "if the host is not off, its tasks with on_lease_lost: stop now run twice";
+      report({ step: "remove", state: "skipped", message: warning, elapsedMs: 0 });
+    }
   }
   const { result } = await queue.commit((state) => removeNode(id, removal)(state, context()));
   const message = describeRemainingVolumes(queue.state, result.remainingVolumes);

@@ -163,6 +163,7 @@ export class Coordinator {
       unresponsiveMs: this.#presence.unresponsiveMs,
       failoverSuspended: this.#presence.failoverSuspended,
       routesGeneration: this.#input.queue.revision,
+      epoch: this.#input.chain.at(-1)?.epoch ?? 0,
     };
   }
 

@@ -1,6 +1,7 @@
 // Adds notes (warnings in the export) for the update, rollback and restart settings of a service that Kubernetes lacks
 // or handles differently. Pure.
 
+import { FENCING_TOKEN_VARIABLE } from "../core/model/fencing-token.ts";
 import { DEFAULT_TASK_LEASE_MS } from "../core/model/lease.ts";
 import type { ServiceSpec } from "../core/model/service-spec.ts";
 import type { UpdatePolicy } from "../core/model/update-policy.ts";
@@ -26,8 +27,8 @@ export function noteUpdate(context: ServiceContext, isPinned: boolean): void {
   if (spec.template.onLeaseLost === "stop")
     note(
       "x-davit.on_lease_lost",
-      `pods on a disconnected node keep running, even after ${formatSeconds(spec.template.leaseMs)}`,
-      "fence the node",
+      `pods on a disconnected node keep running, even after ${formatSeconds(spec.template.leaseMs)}, and get no ${FENCING_TOKEN_VARIABLE}`,
+      "use a StatefulSet, and power a lost node off before you delete its pods",
     );
   if (spec.replaceAfterMs !== undefined)
     note(

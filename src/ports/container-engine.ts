@@ -81,6 +81,8 @@ export type EngineInfo = {
   readonly memoryBytes: number;
   /** The engine's data directory. Disk usage is measured on its file system. */
   readonly rootDir: string;
+  /** How the engine creates cgroups: "systemd", "cgroupfs" or "none". */
+  readonly cgroupDriver?: string | undefined;
   readonly registries?: RegistrySettings;
 };
 

@@ -21,6 +21,7 @@ import { createSealer } from "../../workers/agent/state/secret-key.ts";
 import { IssuerKeys } from "../../workers/agent/session/issuer.ts";
 import { FakeClock, settle } from "../fakes/fake-clock.ts";
 import { FakeEngine } from "../fakes/fake-engine.ts";
+import { FakeWatchdog } from "../fakes/fake-watchdog.ts";
 import { MemoryDisk } from "../fakes/memory-disk.ts";
 import { template } from "../fakes/world-model.ts";
 import { silentLog } from "../fakes/silent-log.ts";
@@ -104,6 +105,7 @@ export class AgentWorld {
   nodeId = NODE_ID;
   readonly engine: FakeEngine;
   readonly disk = new MemoryDisk();
+  readonly watchdog = new FakeWatchdog();
   /** Probe results by task. */
   readonly probes = new Map<TaskId, ProbeResult>();
   /** Processes outside davit that use a host port, keyed like "8080/tcp". */
@@ -162,6 +164,7 @@ export class AgentWorld {
         issuerKeys,
         probes: { probe: async (target) => this.probes.get(target.taskId) ?? { ok: true, answer: "" } },
         liveContainers: () => new Set(this.engine.running.map(({ id }) => id)),
+        watchdog: this.watchdog,
         portOwners: () => (port) => this.portOwners.get(port),
         containerNetwork: {
           bridgeOptions: async (name) => bridgeOptions(name, this.engineVersion, 1_420),
@@ -200,6 +203,7 @@ export class AgentWorld {
     await this.stop();
     for (const container of this.engine.running) this.engine.exitWithoutEvent(container.id, exitCode);
     this.disk.reboot();
+    this.watchdog.taskIds.clear();
     this.bootId = `${this.bootId}+`;
     await this.start();
   }

@@ -116,6 +116,7 @@ const anyInput: fc.Arbitrary<PlanInput> = fc
     stoppingContainerIds: new Set<string>(),
     uptimeMs: 0,
     leaseLeftMs: () => 0,
+    watchdog: { problem: () => undefined, hasKilled: () => false },
     portOwner: () => undefined,
     bootId: "boot-1",
     nowMs: NOW_MS,

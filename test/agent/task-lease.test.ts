@@ -3,7 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import { confirmLease, sendHeartbeat, initialLease, applyRenewal } from "../../workers/agent/session/lease-store.ts";
-import { AgentWorld, taskAssignmentOf } from "./agent-world.ts";
+import { AgentWorld, taskAssignmentOf, taskId } from "./agent-world.ts";
 
 const LEASE_MS = 20_000;
 
@@ -107,6 +107,89 @@ describe("the task lease", () => {
     await world.clock.advance(60_000);
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 1 });
     expect(world.engine.running).toHaveLength(1);
+  });
+});
+
+describe("the agent's work for the watchdog", () => {
+  const GRACE_MS = 10_000;
+
+  function deadlines({ disk }: AgentWorld): string {
+    return disk.volatile.get("fence-deadlines") ?? "";
+  }
+
+  test("a task's deadline is its lease and grace period after the confirmed heartbeat was sent, however late the renewal arrives", async () => {
+    const world = await started();
+    const { lease, assignments } = world.core;
+    const [sentMs, seq] = [world.clock.bootMs(), lease.recordHeartbeat()];
+    await world.clock.advance(9_000);
+    lease.renew(seq, 6_000, assignments.position, assignments.position);
+    await world.clock.advance(0);
+    expect(deadlines(world)).toBe(`${taskId(1)} ${sentMs + LEASE_MS + GRACE_MS}\n`);
+  });
+
+  test("a task with a lease has its own parent cgroup until its container is removed, and other tasks have none", async () => {
+    const world = await started();
+    await world.assign(taskAssignmentOf(1, { leaseMs: LEASE_MS }), taskAssignmentOf(2));
+    const parents = world.engine.running.map(({ request }) => request?.task.container.runtime.cgroupParent);
+    expect(parents).toEqual([`cgroup-${taskId(1)}`, undefined]);
+    await world.assign(taskAssignmentOf(1, { leaseMs: LEASE_MS, desired: "shutdown" }));
+    await world.clock.advance(GRACE_MS);
+    expect([world.engine.running, [...world.watchdog.taskIds]]).toEqual([[], [taskId(1)]]);
+    await world.assign();
+    await world.clock.advance(1_000);
+    expect(world.watchdog.taskIds.size).toBe(0);
+  });
+
+  test("a container that was created before a reboot gets its cgroup again before it starts", async () => {
+    const world = await new AgentWorld().start();
+    await world.assign(taskAssignmentOf(1, { leaseMs: LEASE_MS }));
+    await world.reboot();
+    confirm(world);
+    await world.clock.advance(2_000);
+    expect([world.createCalls, world.engine.running.length, world.watchdog.taskIds.size]).toEqual([1, 1, 1]);
+  });
+
+  test("a task that is to stop keeps getting deadlines, also from a restarted agent, but none after one has passed", async () => {
+    const world = await started();
+    await world.assign(taskAssignmentOf(1, { leaseMs: LEASE_MS, desired: "shutdown" }));
+    await world.stop();
+    await world.start();
+    const sentMs = world.clock.bootMs();
+    confirm(world);
+    await world.clock.advance(LEASE_MS + GRACE_MS);
+    expect(deadlines(world)).toBe(`${taskId(1)} ${sentMs + LEASE_MS + GRACE_MS}\n`);
+    confirm(world);
+    await world.clock.advance(0);
+    expect(deadlines(world)).toBe("");
+  });
+
+  test("while the watchdog does not work, a task with a lease waits and says why, and the node reports the problem", async () => {
+    const world = await new AgentWorld().start();
+    world.watchdog.setProblem("it does not run");
+    await world.assign(taskAssignmentOf(1, { leaseMs: LEASE_MS }), taskAssignmentOf(2));
+    confirm(world);
+    await world.clock.advance(2_000);
+    expect(world.status(1)).toMatchObject({
+      state: "ready",
+      reason: "waits for the watchdog of its node: it does not run",
+    });
+    expect(world.status(2)?.state).toBe("running");
+    expect((await world.core.nodeFacts()).watchdog).toEqual({ problem: "it does not run" });
+    world.watchdog.setProblem(undefined);
+    await world.clock.advance(2_000);
+    expect(world.status(1)?.state).toBe("running");
+    expect((await world.core.nodeFacts()).watchdog).toEqual({});
+  });
+
+  test("a kill by the watchdog does not count as a failure, but a later exit does", async () => {
+    const world = await started();
+    world.watchdog.killedTaskIds.add(taskId(1));
+    world.engine.exit(world.engine.running[0]?.id ?? "", 137);
+    await world.clock.advance(5_000);
+    expect(world.status(1)).toMatchObject({ state: "running", attempt: 2, interrupted: 1 });
+    world.engine.exit(world.engine.running[0]?.id ?? "", 137);
+    await world.clock.advance(5_000);
+    expect(world.status(1)).toMatchObject({ attempt: 3, interrupted: 1 });
   });
 });
 

@@ -236,12 +236,12 @@ describe("errors in Compose files", () => {
   test("errors for an undeclared volume, an unsupported option and a misspelled key each explain the cause", () => {
     const text = problems(
       load(
-        "services:\n  web:\n    build: .\n    volumes: [nowhere:/x]\n    x-davit: {on_lease_lost: stop, heath: 1}\n    deploy: {mode: replicated-job}\n",
+        "services:\n  web:\n    build: .\n    volumes: [nowhere:/x]\n    x-davit: {lease: 30s, heath: 1}\n    deploy: {mode: replicated-job}\n",
       ),
     ).join("\n");
     expect(text).not.toContain("services.web.build");
     expect(text).toContain("volume 'nowhere' is not declared");
-    expect(text).toContain("'stop' is not supported yet: it needs a watchdog");
+    expect(text).toContain("works only with on_lease_lost: stop");
     expect(text).toContain("did you mean health?");
   });
 

@@ -123,6 +123,7 @@ export class WorldModel {
   readonly rigid = new Set<string>();
   /** The descriptions of all plan steps so far. */
   readonly told: string[] = [];
+  epoch = 1;
   readonly #ids: IdSource;
 
   constructor(seed = "world") {
@@ -144,6 +145,7 @@ export class WorldModel {
       progress,
       failoverSuspended,
       routesGeneration,
+      epoch: this.epoch,
     };
   }
 
@@ -176,6 +178,7 @@ export class WorldModel {
       lostAtMs: [],
       listening: ["tcp/22"],
       protocol: PROTOCOL_VERSION,
+      watchdog: {},
     };
     applyChanges(this.state, [
       { op: "put", kind: "node", record },

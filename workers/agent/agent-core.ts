@@ -12,6 +12,7 @@ import type { Log } from "../../src/ports/log.ts";
 import type { Verifier } from "../../src/ports/signer.ts";
 import type { AgentIdentity, AgentPorts } from "./agent-ports.ts";
 import { AppliedVersions } from "./applied-versions.ts";
+import { TaskFence, watchdogFacts } from "./fence/task-fence.ts";
 import { ConditionMonitor } from "./host/condition-monitor.ts";
 import { ConfigStore } from "./state/config-store.ts";
 import { RoutesStore } from "./state/routes-store.ts";
@@ -75,6 +76,7 @@ export class AgentCore implements SessionShared {
   readonly #ports: AgentPorts;
   readonly #configs: ConfigStore;
   readonly #secrets: SecretStore;
+  readonly #fence: TaskFence;
   readonly #reconciler: Reconciler;
   readonly #engineWatch: EngineWatch;
   readonly #outage: EngineOutage;
@@ -109,31 +111,12 @@ export class AgentCore implements SessionShared {
     this.view = new EngineView(ports.engine, identity.clusterId);
     this.#network = this.#createNetworkStages(ports);
     this.#peers = ports.peers === undefined ? undefined : this.#createPeers(ports, ports.peers);
-    const prober = new Prober(ports.probes, ports.clock, () => this.#reconciler.wake());
-    this.#reconciler = new Reconciler({
-      ...identity,
-      engine: ports.engine,
-      view: this.view,
-      assignments: this.assignments,
-      runs: this.runs,
-      prober,
-      configs: loaded.configs,
-      secrets: loaded.secrets,
-      configSource: () => this.#configSource(),
-      network: () => this.#network.state,
-      clock: ports.clock,
-      log: ports.log,
-      portOwners: ports.portOwners,
-      connections: ports.connections,
-      leaseLeftMs: (leaseMs) => this.lease.remainingTaskLeaseMs(leaseMs),
-      containerNetwork: ports.containerNetwork,
-      fetchImage: ports.fetchImage,
-      admitTask: ports.admitTask,
-      logStore: ports.logStore,
-      onEngineLost: (reason) => this.#engineWatch.reconnect(reason),
-      onStatuses: (changed, removed) => this.#session?.observe(changed, removed),
-      onPlanned: (plan) => this.#onPlanned(plan),
+    this.#fence = new TaskFence({
+      ...ports,
+      tasks: () => this.assignments.tasks,
+      confirmedBootMs: () => this.lease.confirmedBootMs,
     });
+    this.#reconciler = this.#createReconciler(ports, identity);
     this.#outage = this.#createOutage(ports);
     this.#conditions = this.#createConditionMonitor(ports);
     this.#engineWatch = new EngineWatch(ports.engine, this.view, this.#engineWorker(), ports.clock, ports.log);
@@ -146,7 +129,38 @@ export class AgentCore implements SessionShared {
     this.lease.onConfirmed = () => this.#onLeaseConfirmed();
   }
 
+  #createReconciler(ports: AgentPorts, identity: AgentIdentity): Reconciler {
+    const prober = new Prober(ports.probes, ports.clock, () => this.#reconciler.wake());
+    return new Reconciler({
+      ...identity,
+      engine: ports.engine,
+      view: this.view,
+      assignments: this.assignments,
+      runs: this.runs,
+      prober,
+      configs: this.#configs,
+      secrets: this.#secrets,
+      configSource: () => this.#configSource(),
+      network: () => this.#network.state,
+      clock: ports.clock,
+      log: ports.log,
+      portOwners: ports.portOwners,
+      connections: ports.connections,
+      leaseLeftMs: (leaseMs) => this.lease.remainingTaskLeaseMs(leaseMs),
+      watchdog: ports.watchdog,
+      fence: this.#fence,
+      containerNetwork: ports.containerNetwork,
+      fetchImage: ports.fetchImage,
+      admitTask: ports.admitTask,
+      logStore: ports.logStore,
+      onEngineLost: (reason) => this.#engineWatch.reconnect(reason),
+      onStatuses: (changed, removed) => this.#session?.observe(changed, removed),
+      onPlanned: (plan) => this.#onPlanned(plan),
+    });
+  }
+
   #onLeaseConfirmed(): void {
+    this.#fence.renew();
     if ([...this.assignments.tasks.values()].some((assignment) => assignment.leaseMs !== undefined))
       this.#reconciler.wake();
   }
@@ -246,8 +260,10 @@ export class AgentCore implements SessionShared {
     // Apply the stored network configuration before the first request to Docker.
     this.#network.wake();
     this.#conditions?.start();
+    this.#ports.watchdog.start(() => this.#onWatchdogChanged());
     await this.#engineWatch.run(signal);
     this.#conditions?.stop();
+    this.#ports.watchdog.stop();
     this.#outage.stop();
     this.#network.stop();
     this.#peers?.stop();
@@ -364,7 +380,8 @@ export class AgentCore implements SessionShared {
   /** Returns the facts that the node reports about its host, including the current network error. */
   async nodeFacts(): Promise<Welcome["node"]> {
     const hostFacts = await this.#ports.nodeFacts();
-    const facts = { ...hostFacts, ...(this.#conditions?.addTo(this.#outage.facts) ?? this.#outage.facts) };
+    const watchdog = watchdogFacts(this.#ports.watchdog);
+    const facts = { ...hostFacts, watchdog, ...(this.#conditions?.addTo(this.#outage.facts) ?? this.#outage.facts) };
     const { problem } = this.#network;
     return problem === undefined ? facts : { ...facts, networkError: problem };
   }
@@ -442,6 +459,11 @@ export class AgentCore implements SessionShared {
     this.#reportNodeFacts();
   }
 
+  #onWatchdogChanged(): void {
+    this.#reconciler.wake();
+    this.#reportNodeFacts();
+  }
+
   #reportNodeFacts(): void {
     this.nodeFacts()
       .then((node) => this.sendFrame({ type: "node", node }))
@@ -462,6 +484,7 @@ export class AgentCore implements SessionShared {
   #onPlanned({ unsettled }: AgentPlan): void {
     this.#publishReadiness();
     this.#appliedVersions.onPlanned(unsettled);
+    this.#fence.release((taskId) => this.view.containers.some(({ labels }) => labels["davit.task"] === taskId));
   }
 
   #publishReadiness(): void {

@@ -9,6 +9,7 @@ import type { Log } from "../../src/ports/log.ts";
 import type { ConnectionCounter, NetworkController, ContainerNetwork } from "../../src/ports/node-network.ts";
 import type { Random } from "../../src/ports/random.ts";
 import type { Signer, Verifier } from "../../src/ports/signer.ts";
+import type { Watchdog } from "./fence/task-fence.ts";
 import type { HostResources } from "./host/resource-pressure.ts";
 import type { AgentDisk } from "./state/disk.ts";
 import type { Sealer } from "./state/secret-store.ts";
@@ -34,6 +35,8 @@ export type AgentPorts = {
   readonly probes: ProbeRunner;
   /** Returns the IDs of the containers that have a running process. Works even while Docker is down. */
   readonly liveContainers: () => ReadonlySet<string>;
+  /** Kills tasks with a lease if the agent or Docker fails to stop them. */
+  readonly watchdog: Watchdog;
   readonly portOwners: PortOwners;
   readonly containerNetwork: ContainerNetwork;
   /**

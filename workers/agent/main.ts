@@ -24,6 +24,7 @@ import { dial } from "./dial.ts";
 import { DockerEngine } from "./engine/docker-engine.ts";
 import { DockerVolumes } from "./engine/docker-volumes.ts";
 import { FunctionEngine } from "./engine/function-engine.ts";
+import { HostWatchdog } from "./fence/host-watchdog.ts";
 import { lowerPriority } from "./host/low-priority.ts";
 import { DashboardTunnel } from "./http/dashboard-tunnel.ts";
 import { resolveImage } from "./http/images.ts";
@@ -242,6 +243,7 @@ async function createComponents(
       issuerKeys,
       probes: createProbeRunner(engine, clock),
       liveContainers,
+      watchdog: new HostWatchdog({ run: runOnHost, engine, clock, log, runtimeDir: paths.runtimeDir }),
       portOwners: createPortOwnerLookup,
       containerNetwork: createContainerNetwork(engine, runOnHost, resolvConfDirectory(paths)),
       nodeFacts: () => facts.read(),

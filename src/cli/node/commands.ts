@@ -316,13 +316,18 @@ async function parseAddress(text: string): Promise<{ host: string; port: number 
  * counts as an unresponsive node that may return.
  */
 const nodeConfirmDead = buildCommand<Record<never, never>, [string], CliContext>({
-  docs: { brief: "confirm that an unreachable node is off, so that its tasks start on other nodes now" },
+  docs: {
+    brief: "confirm that an unreachable node is off, so that its tasks start on other nodes now",
+    fullDescription:
+      "Confirm that an unreachable node is off, so that its tasks start on other nodes now. Make sure that the host is off: otherwise its tasks run twice, also those with on_lease_lost: stop.",
+  },
   parameters: { positional: NODE_REF, flags: {} },
   async func(_flags, ref) {
     const client = await this.client();
     try {
       const node = await client("POST /v1/nodes/{ref}/confirm-dead", { ref });
       printResult(this, `${node.name} is marked as dead; davit node activate ${node.name} undoes it`);
+      printInfo(this, "if its host is not off, its tasks now run twice, also those with on_lease_lost: stop");
     } catch (error) {
       if (!(error instanceof DavitError) || error.code !== "not_found") throw error;
       // The host may have no node record. This happens if the coordinator was restored from a backup and the host

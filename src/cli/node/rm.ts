@@ -16,7 +16,11 @@ export const nodeRm = buildCommand<Flags, [string], CliContext>({
   parameters: {
     positional: oneRef("NODE", "name, ID or start of the ID", nodeNames),
     flags: {
-      force: { kind: "boolean", brief: "remove it even if its host does not answer", default: false },
+      force: {
+        kind: "boolean",
+        brief: "remove it even if its host does not answer; unless the host is off, its tasks then run twice",
+        default: false,
+      },
       volumes: { kind: "boolean", brief: "also delete its volumes and their data", default: false },
       yes: { kind: "boolean", brief: "do not ask", default: false },
     },

@@ -36,7 +36,10 @@ export const X_DAVIT_KEYS: KeyTable = {
       template: ["settleMs", durationOf],
     },
   ),
-  [`${PATTERN}.on_lease_lost`]: keyRow("davit", "the value 'keep' is supported; 'stop' is not yet"),
+  [`${PATTERN}.on_lease_lost`]: keyRow(
+    "davit",
+    "keep, or stop for a task that must never run twice: [one-writer.md](one-writer.md)",
+  ),
   [`${PATTERN}.affinity`]: keyRow(
     "davit",
     "prefer nodes with tasks of these services; with required: true, use only such nodes",
@@ -77,7 +80,10 @@ export const X_DAVIT_KEYS: KeyTable = {
   ),
   ...POLICY_KEYS,
   ...INGRESS_KEYS,
-  [`${PATTERN}.lease`]: keyRow("davit", "only for 'on_lease_lost: stop', which is not supported yet"),
+  [`${PATTERN}.lease`]: keyRow(
+    "davit",
+    "with 'on_lease_lost: stop': how long a task runs without a coordinator, 20s to 1h; default 60s",
+  ),
   [`${PATTERN}.replace_after`]: keyRow(
     "davit",
     "how long a node may be silent before its tasks are replaced on other nodes; default: 6s",
@@ -251,25 +257,21 @@ export function readScale(
 
 /**
  * Reads `on_lease_lost`: whether a node that is cut off from the coordinator keeps a task running (`keep`) or stops it
- * (`stop`). `stop` is rejected, because it needs a watchdog on the node that is not implemented yet. `lease` is only
- * validated, because it has no meaning with `keep`.
+ * (`stop`) when its `lease` expires.
  */
 export function readOnLeaseLost(
   reader: Reader,
   extension: MapNode | undefined,
   path: string,
-): Pick<TaskTemplate, "onLeaseLost"> {
+): Pick<TaskTemplate, "onLeaseLost" | "leaseMs"> {
   const node = get(extension, "on_lease_lost");
   const policy = reader.oneOf(node, `${path}.on_lease_lost`, ["keep", "stop"]);
   const lease = get(extension, "lease");
-  if (policy === "stop" && node !== undefined) {
-    reader.problem(
-      node.at,
-      `${path}.on_lease_lost`,
-      "'stop' is not supported yet: it needs a watchdog on the node that works without the agent. A task with a local volume is not started a second time on another node anyway. To give a lost node time to return, set replace_after",
-    );
-    reader.duration(lease, `${path}.lease`);
-  } else if (lease !== undefined) {
+  if (policy === "stop") {
+    const leaseMs = reader.duration(lease, `${path}.lease`);
+    return { onLeaseLost: "stop", ...(leaseMs === undefined ? {} : { leaseMs }) };
+  }
+  if (lease !== undefined) {
     reader.problem(
       lease.at,
       `${path}.lease`,

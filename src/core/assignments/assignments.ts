@@ -3,6 +3,7 @@
 
 import { mountedName } from "../facts/per-replica-volumes.ts";
 import { taskLeaseMs } from "../facts/tasks.ts";
+import { FENCING_TOKEN_VARIABLE } from "../model/fencing-token.ts";
 import { isFunction, RUNTIME_VARIABLES } from "../model/function.ts";
 import type { NodeId } from "../model/ids.ts";
 import { withTag } from "../model/image.ts";
@@ -58,7 +59,10 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
   );
   const { spec } = version;
   const { template } = spec;
-  const container = withDueTime(state, task, spec, withGenericResources(template, task.generic ?? {}));
+  const container = withFencingToken(
+    task,
+    withDueTime(state, task, spec, withGenericResources(template, task.generic ?? {})),
+  );
   const readinessPorts = awaitedPorts(spec);
   return {
     kind: "task",
@@ -93,6 +97,11 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     hostPorts: bindablePorts(task.hostPorts),
     volumes: volumesOf(state, task.nodeId, task.slot, template),
   };
+}
+
+function withFencingToken({ fencingToken }: Task, container: ContainerSpec): ContainerSpec {
+  if (fencingToken === undefined) return container;
+  return { ...container, env: { ...container.env, [FENCING_TOKEN_VARIABLE]: fencingToken } };
 }
 
 /**

@@ -17,11 +17,6 @@ export type CommandContext = {
   /** Returns the SHA-256 of bytes as lower-case hex. */
   readonly hashBytes: (bytes: Uint8Array) => string;
   readonly nextRunTime: NextRunTime;
-  /**
-   * True if nodes have a watchdog that stops tasks when their lease expires, even if the agent is dead. This watchdog
-   * is not implemented yet.
-   */
-  readonly hasFence?: boolean;
   /** The sender of the request: "socket" for the local socket, otherwise the token's name. */
   readonly actor?: string;
   /** The Git commit that a deployment comes from. */

@@ -36,6 +36,11 @@ export function isAnyNodeSilent(world: World): boolean {
   return false;
 }
 
+/** Whether an agent that has just started still tests its watchdog. A task with a lease may fit on its node soon. */
+export function isAnyWatchdogUntested({ state, presence }: World): boolean {
+  return [...state.nodeStatus.values()].some(({ id, watchdog }) => watchdog?.isTesting && presence.get(id) === "ready");
+}
+
 /**
  * Returns the nodes that are not lost and have not applied this generation (version number) of the routes, sorted by
  * name.

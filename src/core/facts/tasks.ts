@@ -26,6 +26,13 @@ export function hasTaskLease({ state }: World, task: Task): boolean {
   return templateOf(state, task)?.onLeaseLost === "stop";
 }
 
+/** Returns the placed tasks that have a task lease. */
+export function leasedTasks(state: State): readonly Task[] {
+  return [...state.task.values()].filter(
+    (task) => task.nodeId !== undefined && templateOf(state, task)?.onLeaseLost === "stop",
+  );
+}
+
 /**
  * Returns how long the task's node must be unresponsive before the task has certainly stopped. Returns 0 if the task
  * has no task lease.
@@ -249,8 +256,8 @@ export function isPresent(state: State, task: Task): boolean {
   return task.desired === "shutdown" && status !== undefined && !hasTerminated(status);
 }
 
-/** The minimum task lease. A shorter lease would stop tasks whenever a node reconnects. */
-export const MIN_TASK_LEASE_MS = 10_000;
+/** The minimum task lease. A shorter lease would stop tasks whenever a standby coordinator takes over. */
+export const MIN_TASK_LEASE_MS = 20_000;
 /** The maximum task lease. A longer lease would delay the replacement of a dead node's tasks too much. */
 export const MAX_TASK_LEASE_MS = 3_600_000;
 /** The maximum failover delay: one week. */

@@ -262,6 +262,8 @@ export type Task = {
    * limit for running without contact to the coordinator).
    */
   readonly stopGeneration?: number;
+  /** For a task with a lease: the value of DAVIT_FENCING_TOKEN, which is set when the task is placed. */
+  readonly fencingToken?: string;
   /** Set once the task has stopped and released its address, which another task may now have. */
   readonly isAddressReleased?: true;
   /**
@@ -433,6 +435,11 @@ export type NodeStatus = {
   readonly meshKey?: string;
   /** The error that prevents the node from applying its routes. Absent if there is none. */
   readonly networkError?: string;
+  /**
+   * The watchdog that tasks with a lease need. `problem` says why it does not work, and `isTesting` that the agent's
+   * first test is still running. Absent if the agent is too old to have one.
+   */
+  readonly watchdog?: { readonly problem?: string; readonly isTesting?: true };
   /** The node's active problems. Absent if there are none, or if the agent is too old to report them. */
   readonly conditions?: NodeConditions;
   /**

@@ -61,6 +61,8 @@ export type World = {
   readonly failoverSuspended: boolean;
   /** The generation of the newest routes, or 0 if there are none yet. */
   readonly routesGeneration: number;
+  /** The number of this start of the coordinator. */
+  readonly epoch: number;
 };
 
 export const RECORD_KINDS: readonly RecordKind[] = [

@@ -25,6 +25,7 @@ const FILTERS: readonly Filter[] = [
   checkConstraints,
   checkPlatform,
   checkAgentVersion,
+  checkWatchdog,
   checkAffinity,
   checkAntiAffinity,
   checkMaxPerNode,
@@ -150,6 +151,14 @@ function checkAgentVersion({ request, pins }: SchedulingContext, { status }: Nod
   if (unsupportedFeature === undefined) return undefined;
   const detail = `that does not support ${unsupportedFeature}: run davit upgrade`;
   return failure(`has an agent ${detail}`, `have an agent ${detail}`);
+}
+
+function checkWatchdog({ request }: SchedulingContext, { status }: NodeUsage): FilterFailure | undefined {
+  if (request.template.onLeaseLost !== "stop") return undefined;
+  const { problem } = status?.watchdog ?? { problem: "its agent has none: run davit upgrade" };
+  if (problem === undefined) return undefined;
+  const detail = `no working watchdog for on_lease_lost: stop (${problem})`;
+  return failure(`has ${detail}`, `have ${detail}`);
 }
 
 function checkAffinity({ world, cluster, rules }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {

@@ -12,9 +12,11 @@ import {
   isOnDeadNode,
   isOnLostNode,
   hasReleasedResources,
+  leasedTasks,
   taskName,
 } from "../facts/tasks.ts";
 import { type LockedVolume, lockedVolumes } from "../facts/volume-transfers.ts";
+import { fencingToken } from "../model/fencing-token.ts";
 import type { IdSource, NodeId, ServiceId, TaskId } from "../model/ids.ts";
 import { invariant } from "../model/invariant.ts";
 import type { JobRun, JobState } from "../model/job.ts";
@@ -34,6 +36,7 @@ import {
 } from "../place/place.ts";
 import { type PlacementRequest, placementRequest } from "../place/placement-request.ts";
 import type { Preemption } from "../place/preempt.ts";
+import { excludes } from "./old-writers.ts";
 import { type EvaluatedTask, evaluateTask, type ServiceSnapshot } from "./service-snapshot.ts";
 import type { Wait } from "./wait.ts";
 
@@ -83,6 +86,7 @@ export class ClusterView {
   readonly #unmetDependencies = new Map<ServiceId, string | undefined>();
   #usage: ClusterUsage | undefined;
   #lockedVolumes: readonly LockedVolume[] | undefined;
+  #leasedTasks: readonly Task[] | undefined;
   #wakeAtMs: number | undefined;
   /** Whether the current service's plan read other services, allocations or metrics. */
   #isClusterWide = false;
@@ -180,9 +184,23 @@ export class ClusterView {
     if (!hasTaskLease(world, task)) return !isOnLostNode(world, task);
     if (task.desired === "running") return true;
     // `stopGeneration` is the first version of the node assignments that orders the stop. Until that version exists, a
-    // node may still receive the old assignments.
-    if (world.routesGeneration < (task.stopGeneration ?? 0)) return true;
+    // node may still receive the old assignments. If a command has ordered the stop, this plan sets the version.
+    const { stopGeneration = task.desired === "shutdown" ? Infinity : 0 } = task;
+    if (world.routesGeneration < stopGeneration) return true;
     return !this.isSilentFor(task.nodeId, taskReplacementDelayMs(world, task));
+  }
+
+  /** Returns a task with a lease that may still run and excludes the requested task, although its slot is another. */
+  oldWriter(request: PlacementRequest): Task | undefined {
+    const { usage } = this;
+    const { state } = this.#world;
+    this.#leasedTasks ??= leasedTasks(state);
+    return this.#leasedTasks.find((task) => excludes(state, usage, task, request) && this.mayStillRun(task));
+  }
+
+  /** The fencing token for tasks that this plan places. */
+  get fencingToken(): string {
+    return fencingToken(this.#world.epoch, this.nextGeneration);
   }
 
   node(id: NodeId | undefined): Node | undefined {
@@ -366,6 +384,7 @@ export class ClusterView {
   placeFor(service: Service, version: number, { slot, onlyNode, insteadOf }: PlacementTarget): Allocation | undefined {
     const serviceVersion = this.requireVersion(service.id, version);
     const request = placementRequest(service, serviceVersion, { force: service.force, onlyNode, slot }, new Set());
+    if (this.oldWriter(request) !== undefined) return undefined;
     const tryPlace = (): Placement => this.place(request, insteadOf?.record.nodeId);
     const placement = insteadOf === undefined ? tryPlace() : this.usage.without(insteadOf.record, tryPlace);
     return "placed" in placement ? placement.placed : undefined;

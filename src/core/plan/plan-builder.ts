@@ -65,9 +65,13 @@ export class PlanBuilder {
       this.#add({ ...base, ...waitFields(placement) }, input.reason);
       return;
     }
-    const task: Task = { ...base, ...placement.placed, assignedAtMs: nowMs };
+    const task: Task = { ...base, ...placement.placed, ...this.#tokenField(version), assignedAtMs: nowMs };
     this.#add(task, input.reason);
     this.#allocate(service, task, placement.placed.nodeId);
+  }
+
+  #tokenField({ spec }: ServiceVersion): Pick<Task, "fencingToken"> {
+    return spec.template.onLeaseLost === "stop" ? { fencingToken: this.view.fencingToken } : {};
   }
 
   #add(task: Task, reason: string): void {
@@ -127,11 +131,18 @@ export class PlanBuilder {
   /** Places a waiting task, or updates its wait reason. */
   placeWaiting({ service }: ServiceSnapshot, task: EvaluatedTask, avoid: ReadonlySet<NodeId>): void {
     const { record } = task;
-    const placement = this.#place(service, record, this.view.requireVersion(service.id, record.specVersion), avoid);
+    const version = this.view.requireVersion(service.id, record.specVersion);
+    const placement = this.#place(service, record, version, avoid);
     if ("placed" in placement) {
       const { placed } = placement;
       this.#placedTaskIds.add(record.id);
-      this.steps.push({ kind: "place", taskId: record.id, ...placed, atMs: this.view.nowMs });
+      this.steps.push({
+        kind: "place",
+        taskId: record.id,
+        ...placed,
+        ...this.#tokenField(version),
+        atMs: this.view.nowMs,
+      });
       this.#allocate(service, { ...record, ...placed }, placed.nodeId);
     } else {
       this.wait(task, placement);
@@ -195,6 +206,13 @@ export class PlanBuilder {
     });
   }
 
+  /** Starts the wait for the end of a task with a lease that a command has stopped, such as `volume promote`. */
+  dateStop({ record, template, isTerminating }: EvaluatedTask): void {
+    if (template?.onLeaseLost !== "stop" || record.desired !== "shutdown" || !isTerminating) return;
+    if (record.stopGeneration === undefined)
+      this.steps.push({ kind: "dateStop", taskId: record.id, stopGeneration: this.view.nextGeneration });
+  }
+
   /**
    * Second phase of a graceful stop: shuts the task down once all connected nodes have removed it from their routes, or
    * after the timeout.
@@ -220,6 +238,8 @@ export class PlanBuilder {
     const conflictingTask = this.#findConflictingTask(task, version);
     if (conflictingTask !== undefined) return this.view.waitForOther(service, task, conflictingTask);
     const request = placementRequest(service, version, task, avoid);
+    const oldWriter = this.view.oldWriter(request);
+    if (oldWriter !== undefined) return this.view.waitForStop(oldWriter);
     const placement = this.view.place(request);
     // `isSoon` means that nodes which may be eligible are about to connect, so no task is preempted.
     if ("placed" in placement || placement.isSoon === true) return placement;

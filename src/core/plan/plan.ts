@@ -140,7 +140,10 @@ function planService(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRunTim
   const { service, rollout, tasks } = snapshot;
   if (isJobMode(service.mode)) return planJob(builder, snapshot, nextRunTime);
   const stepCountBefore = builder.steps.length;
-  for (const task of tasks) builder.finishDeregistration(task);
+  for (const task of tasks) {
+    builder.finishDeregistration(task);
+    builder.dateStop(task);
+  }
   pruneOrphans(builder, tasks);
   if (stopObsoletePreparedTasks(builder, snapshot) || dropMoves(builder, snapshot)) return;
   if (rollout !== undefined && !isCurrentRollout(snapshot)) {

@@ -27,6 +27,7 @@ export type Step =
        * stopped.
        */
       readonly preparedFor?: TaskId;
+      readonly fencingToken?: string;
       readonly atMs: number;
     }
   /**
@@ -68,6 +69,8 @@ export type Step =
        */
       readonly stopGeneration?: number;
     }
+  /** Sets `stopGeneration` for a task that a command has stopped. Commands do not know the generation. */
+  | { readonly kind: "dateStop"; readonly taskId: TaskId; readonly stopGeneration: number }
   /**
    * Removes an ended task: its agent removes the container, then the record is deleted. With `isImmediate`, there is no
    * agent to wait for and the record is deleted immediately.
@@ -128,6 +131,7 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
     case "start":
     case "wait":
     case "deregister":
+    case "dateStop":
     case "stop":
     case "resize":
       return editTask(state, step.taskId, taskEditOf(step));
@@ -185,7 +189,7 @@ function createTaskChanges({ task, volumes = [] }: Extract<Step, { kind: "create
   return [...volumeChanges, { op: "put", kind: "task", record: task }];
 }
 
-type TaskEditStep = Extract<Step, { kind: "place" | "start" | "wait" | "deregister" | "stop" | "resize" }>;
+type TaskEditStep = Extract<Step, { kind: "place" | "start" | "wait" | "deregister" | "stop" | "dateStop" | "resize" }>;
 type ReleaseStep = Extract<Step, { kind: "quarantineAddresses" }>;
 
 /** Returns the service record after a rollback. Requests to pause or promote the failed update are dropped. */
@@ -211,9 +215,9 @@ function deleteAll(kind: RecordKind, ids: readonly string[]): readonly Change[] 
 function taskEditOf(step: TaskEditStep): (task: Task) => Task {
   switch (step.kind) {
     case "place": {
-      const { nodeId, address, hostPorts, generic, preparedFor, atMs } = step;
+      const { nodeId, address, hostPorts, generic, preparedFor, fencingToken, atMs } = step;
       const preparation = preparedFor && { onlyPrepare: true as const, replaces: preparedFor };
-      const optionalFields = { ...(generic && { generic }), ...preparation };
+      const optionalFields = { ...(generic && { generic }), ...(fencingToken && { fencingToken }), ...preparation };
       return (task) => ({
         ...withoutWaitFields(task),
         nodeId,
@@ -228,6 +232,8 @@ function taskEditOf(step: TaskEditStep): (task: Task) => Task {
       return ({ onlyPrepare: _onlyPrepare, startsAfter: _startsAfter, ...task }) => withoutWaitFields(task);
     case "wait":
       return (task) => ({ ...withoutWaitFields(task), ...(step.reason === "" ? {} : waitFields(step)) });
+    case "dateStop":
+      return (task) => ({ ...task, stopGeneration: step.stopGeneration });
     case "resize":
       return (task) => ({ ...task, specVersion: step.version, resize: step.resize });
     case "deregister": {

@@ -33,6 +33,9 @@ export const FIRST_PROTOCOL_WITH_PREPARATION = 3;
 /** The first protocol version that supports the containers of `davit run`, and variables for `davit exec`. */
 export const FIRST_PROTOCOL_WITH_ONE_OFFS = 5;
 
+/** The first protocol version whose agents install the watchdog for tasks with a lease. */
+const FIRST_PROTOCOL_WITH_WATCHDOG = 5;
+
 /** One detector for each template feature that not every agent supports. */
 const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequirement | undefined)[] = [
   ({ container }) =>
@@ -56,6 +59,8 @@ const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequiremen
     isClusterImage(container.image)
       ? { protocol: FIRST_PROTOCOL_WITH_STORED_IMAGES, feature: "images without a registry" }
       : undefined,
+  ({ onLeaseLost }) =>
+    onLeaseLost === "stop" ? { protocol: FIRST_PROTOCOL_WITH_WATCHDOG, feature: "on_lease_lost: stop" } : undefined,
 ];
 
 /**

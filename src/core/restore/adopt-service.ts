@@ -8,6 +8,7 @@ import { versionsOf } from "../commands/versions.ts";
 import type { NodeId, ServiceId } from "../model/ids.ts";
 import { splitDigest } from "../model/image.ts";
 import { type JobRun, type JobState, runKey } from "../model/job.ts";
+import { FENCING_TOKEN_VARIABLE } from "../model/fencing-token.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import type { RoutesSection, ServiceRoutes } from "../model/routes.ts";
 import { isJobMode, type ServiceMode } from "../model/service-spec.ts";
@@ -159,6 +160,7 @@ function adoptTask(
   const { nowMs } = draft.context;
   const { taskId: id, slot, address, hostPorts } = assignment;
   const generic = genericIdsOf(assignment);
+  const fencingToken = assignment.leaseMs === undefined ? undefined : assignment.container.env[FENCING_TOKEN_VARIABLE];
   const existing = draft.state.task.get(id);
   const record: Task = {
     ...(existing ?? {
@@ -179,6 +181,7 @@ function adoptTask(
     address,
     hostPorts,
     ...(Object.keys(generic).length === 0 ? {} : { generic }),
+    ...(fencingToken === undefined ? {} : { fencingToken }),
     volumes: mountedVolumes(assignment),
   };
   draft.apply({ op: "put", kind: "task", record });

@@ -4,7 +4,7 @@
 
 import { previewExpiries } from "../commands/stacks/previews.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
-import { serviceNameOf } from "../facts/tasks.ts";
+import { leasedTasks, serviceNameOf } from "../facts/tasks.ts";
 import type { Change, Task } from "../model/records.ts";
 import type { MeshNode, RoutesSection } from "../model/routes.ts";
 import { withoutSleep } from "../model/scale.ts";
@@ -47,6 +47,7 @@ export function adopt(backup: State, reports: NodeReports, context: AdoptionCont
   cancelExpiries(draft);
   reportEmptySlots(draft, endedTasks);
   reportNodeChanges(draft, routes);
+  reportUnseenWriters(draft, reports);
   return { changes: draft.changes, notes: draft.notes };
 }
 
@@ -160,6 +161,17 @@ function reportEmptySlots(draft: AdoptionDraft, endedTasks: readonly Task[]): vo
       `${name}: ${tasks.length} of its tasks ended after the backup was made and will be started again. To remove the service: davit service rm ${name}`,
     );
   }
+}
+
+/** Warns that a node which has not responded may run a task with a lease of which the backup knows nothing. */
+function reportUnseenWriters(draft: AdoptionDraft, reports: NodeReports): void {
+  const { state } = draft;
+  const silentNames = [...state.node.values()].flatMap(({ id, name }) => (reports.has(id) ? [] : [name]));
+  const names = new Set(leasedTasks(state).map((task) => serviceNameOf(task, state)));
+  if (silentNames.length === 0 || names.size === 0) return;
+  draft.addNote(
+    `make sure that the previous coordinator is off. Otherwise ${[...names].sort().join(", ")} can run twice despite on_lease_lost: stop, because ${silentNames.sort().join(", ")} did not answer`,
+  );
 }
 
 /** Reports the nodes that joined or were removed after the backup was made. */

@@ -3,6 +3,7 @@
 // constrained to their current nodes until the service is deployed again. That deployment has the same template hash
 // and replaces no task. Pure.
 
+import { FENCING_TOKEN_VARIABLE } from "../model/fencing-token.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { PublishedPort } from "../model/published-port.ts";
 import type { GenericResourceIds } from "../model/records.ts";
@@ -71,7 +72,7 @@ function reconstructTemplate({ tasks, nodeIds, base: backupSpec, routes }: Found
   } as const;
   const placement = base?.placement ?? { spreadOver: [], maxPerNode: 0, platforms: [], constraints: [] };
   return {
-    container: withoutResourceVariables(assignment, reconstructContainer(tasks, base?.container)),
+    container: withoutAddedVariables(assignment, reconstructContainer(tasks, base?.container)),
     resources,
     placement: { ...placement, constraints: [...placement.constraints, currentNodesConstraint] },
     restart,
@@ -86,11 +87,12 @@ function reconstructTemplate({ tasks, nodeIds, base: backupSpec, routes }: Found
   };
 }
 
-/** Removes the environment variables for generic resources, because they are added again to each new assignment. */
-function withoutResourceVariables({ resources }: TaskAssignment, container: ContainerSpec): ContainerSpec {
-  if (Object.keys(resources.reservations.generic).length === 0) return container;
-  const env = Object.fromEntries(Object.entries(container.env).filter(([name]) => !RESOURCE_VARIABLE.test(name)));
-  return { ...container, env };
+/** Removes the fencing token and the variables for generic resources, because each new assignment gets its own. */
+function withoutAddedVariables({ resources, leaseMs }: TaskAssignment, container: ContainerSpec): ContainerSpec {
+  const hasResources = Object.keys(resources.reservations.generic).length > 0;
+  const isAdded = (name: string): boolean =>
+    (hasResources && RESOURCE_VARIABLE.test(name)) || (leaseMs !== undefined && name === FENCING_TOKEN_VARIABLE);
+  return { ...container, env: Object.fromEntries(Object.entries(container.env).filter(([name]) => !isAdded(name))) };
 }
 
 /** Reads the IDs of a task's generic resources from its container's environment. Resources without IDs are left out. */

@@ -122,7 +122,7 @@ function confirmDead({ id: ref, name }: NodeView): Change {
     verb: "Confirm dead",
     subject: name,
     effect:
-      "davit stops waiting for this node and replaces its tasks. Make sure that the host is off: otherwise the tasks run twice.",
+      "davit stops waiting for this node and replaces its tasks. Make sure that the host is off: otherwise the tasks run twice, also those with on_lease_lost: stop.",
     run: () => callApi("POST /v1/nodes/{ref}/confirm-dead", { ref }),
   };
 }

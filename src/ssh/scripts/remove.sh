@@ -61,6 +61,15 @@ remove_firewalld_rules() {
   done
 }
 
+# The agent installs the watchdog (workers/agent/fence). It must outlive the containers that it watches.
+remove_watchdog() {
+  systemctl stop --quiet davit-fence.service 'system-davit_*.slice' 2>/dev/null
+  rm -f /run/systemd/system/davit-fence*.service /run/systemd/system/sleep.target.requires/davit-fence-sleep.service
+  rmdir /run/systemd/system/sleep.target.requires 2>/dev/null
+  rmdir /sys/fs/cgroup/system.slice/system-davit_*.slice /sys/fs/cgroup/*/system.slice/system-davit_*.slice 2>/dev/null
+  systemctl daemon-reload
+}
+
 # Stops the agent, and removes the containers, the firewall rules and the network.
 tear_down() {
   if [ -e "$UNIT_FILE" ]; then
@@ -84,6 +93,7 @@ tear_down() {
     echo "$REMOVAL_FAILURE_LINE"
     exit 1
   fi
+  if [ -e /run/systemd/system/davit-fence.service ]; then remove_watchdog; fi
 }
 
 remove_leftovers() {

@@ -40,6 +40,22 @@ describe("a coordinator that starts from a backup", () => {
     expect({ changes, notes }).toEqual({ changes: [], notes: [] });
   });
 
+  test("a restored coordinator keeps the fencing token of an adopted task out of its service, and warns if a node that may run such a task has not answered", () => {
+    const now = clusterOf(3);
+    const backup = copyState(now.state);
+    now.deploy("db", REPLICATED(1), template({ onLeaseLost: "stop" }));
+    now.run(20_000);
+    const [task] = now.running("db");
+    const { world, notes } = restored(now, backup);
+    expect(world.tasks("db")).toMatchObject([{ fencingToken: "1000000000000" }]);
+    expect([...world.state.serviceVersion.values()].map(({ spec }) => spec.template.container.env)).toEqual([{}]);
+    expect(notes.join()).not.toContain("twice");
+    const silent = task?.nodeId === "n3" ? "n2" : "n3";
+    expect(restored(now, backup, [silent]).notes).toContain(
+      `make sure that the previous coordinator is off. Otherwise db can run twice despite on_lease_lost: stop, because ${silent} did not answer`,
+    );
+  });
+
   test("a restored coordinator adopts replicas that were added after the backup, and updates the replica count", () => {
     const now = clusterOf(3);
     now.deploy("web", REPLICATED(2), template());

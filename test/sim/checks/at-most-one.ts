@@ -1,7 +1,7 @@
 // Checks invariant S3: a service that must never run twice never has containers of one slot on two hosts. Overlaps with
 // a suspended machine are only counted, because it cannot stop anything. The watchdog must not have to kill a task that
 // a working agent could have stopped. A replacement is placed only after the old task's end is saved or reported by its
-// node.
+// node, and has a higher fencing token. No task uses a volume while a task with a lease still uses its old data.
 
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Change, Task, TaskStatus } from "../../../src/core/model/records.ts";
@@ -17,6 +17,8 @@ import type { ViolationRecorder } from "./violation.ts";
 
 /** The watchdog of a suspended machine has run within this time after the machine resumes. */
 const RESUME_GRACE_MS = 2_000;
+/** A paused virtual machine runs its tasks for the rest of the longest lease and grace period. */
+const LONGEST_LEASE_MS = 60_000;
 /** How long an engine can stay busy after a fault: its longest call, apart from starts and pulls. */
 const RECOVERY_MS = 60_000;
 
@@ -32,6 +34,8 @@ export class AtMostOneChecks extends BaseObserver {
   handovers = 0;
   fences = 0;
   readonly #lastOn = new Map<string, Host>();
+  readonly #lastTokens = new Map<string, bigint>();
+  readonly #placedIds = new Set<string>();
 
   constructor(findings: ViolationRecorder, cluster: Cluster, engines: EngineChecks) {
     super();
@@ -58,6 +62,24 @@ export class AtMostOneChecks extends BaseObserver {
           "S3",
           `${container.name} starts on ${host.name}, and ${twin.name} runs on ${other.name}: one of the two at most may`,
         );
+    }
+  }
+
+  /** Checks that tokens rise in the order in which the placements are saved. */
+  override commitPersisted(_coordinating: RunningCoordinator, { changes }: Commit): void {
+    for (const change of changes) {
+      if (change.op !== "put" || change.kind !== "task" || change.record.fencingToken === undefined) continue;
+      const { id, serviceId, slot, fencingToken } = change.record;
+      if (slot === 0 || this.#placedIds.has(id)) continue;
+      const key = `${serviceId}/${slot}`;
+      const previous = this.#lastTokens.get(key) ?? 0n;
+      this.#findings.check(
+        "S3",
+        BigInt(fencingToken) > previous,
+        () => `the token ${fencingToken} follows ${previous}`,
+      );
+      this.#placedIds.add(id);
+      this.#lastTokens.set(key, BigInt(fencingToken));
     }
   }
 
@@ -95,8 +117,8 @@ export class AtMostOneChecks extends BaseObserver {
     }
   }
 
-  #wasSuspended({ frozenMs }: Host): boolean {
-    return this.#cluster.simulation.nowMs < frozenMs + RESUME_GRACE_MS;
+  #wasSuspended({ frozenMs, clock }: Host): boolean {
+    return clock.hasStoodStillWithin(LONGEST_LEASE_MS) || this.#cluster.simulation.nowMs < frozenMs + RESUME_GRACE_MS;
   }
 
   override engineCalled(_host: Host, what: string, container: SimContainer): void {
@@ -119,6 +141,44 @@ export class AtMostOneChecks extends BaseObserver {
       !isFree || this.#stopping.has(container),
       () => `the lease of ${container.name} on ${host.name} was over, and its agent did not stop it`,
     );
+  }
+}
+
+/** The part of S3 for the simulation of volumes. After a restore of the coordinator it checks nothing. */
+export class OldWriterCheck extends BaseObserver {
+  readonly #findings: ViolationRecorder;
+  readonly #cluster: Cluster;
+  /** The hosts of which a user has said that they are off. */
+  readonly #givenUp = new Set<string>();
+  #wasRestored = false;
+
+  constructor(findings: ViolationRecorder, cluster: Cluster) {
+    super();
+    this.#findings = findings;
+    this.#cluster = cluster;
+  }
+
+  override commitSubmitted({ queue }: RunningCoordinator, { changes }: Commit): void {
+    for (const { id } of this.#cluster.nodes)
+      if (changes.some((change) => change.kind === "node" && removesNode(change, id))) this.#givenUp.add(id);
+    this.#wasRestored ||= [...queue.state.cluster.values()].some(({ awaitedNodes }) => awaitedNodes !== undefined);
+  }
+
+  override containerStarted(host: Host, { name, request }: SimContainer): void {
+    if (this.#wasRestored || this.#givenUp.has(host.id)) return;
+    const volumes = new Set(request?.task.volumes.map((volume) => volume.name));
+    const isOldWriter = ({ request: old }: SimContainer): boolean =>
+      old?.task.leaseMs !== undefined && old.task.volumes.some((volume) => volumes.has(volume.name));
+    // A task without a lease may start again on old data, because its node cannot know that the data was given up.
+    if (this.#cluster.state.task.get(request?.task.taskId ?? "")?.desired !== "running") return;
+    for (const other of this.#cluster.nodes) {
+      const writer = other === host || this.#givenUp.has(other.id) ? undefined : other.engine.running.find(isOldWriter);
+      if (writer !== undefined)
+        this.#findings.report(
+          "S3",
+          `${name} starts on ${host.name}, and ${writer.name} uses old data on ${other.name}`,
+        );
+    }
   }
 }
 

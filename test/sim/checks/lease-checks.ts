@@ -114,6 +114,8 @@ export class LeaseChecks extends BaseObserver {
     const host = this.#hostOf.get(id);
     const core = host?.core;
     if (host === undefined || core === undefined || core.epochs.newest?.nonce !== nonce) return;
+    // A paused virtual machine does not notice that its lease has expired.
+    if (host.clock.hasStoodStillWithin(LEASE_MS * 2)) return;
     const leftMs = core.lease.endsBootMs - host.clock.bootMs();
     this.#findings.check(
       "S4",

@@ -2,7 +2,8 @@
 // not use the planner's filters, so it covers only tasks that need nothing but CPUs and labels.
 
 import { hasTerminated } from "../../../src/core/facts/tasks.ts";
-import type { Node, Task } from "../../../src/core/model/records.ts";
+import { PROTOCOL_VERSION } from "../../../src/core/protocol/frames.ts";
+import type { Node, NodeStatus, Task } from "../../../src/core/model/records.ts";
 import type { TaskTemplate } from "../../../src/core/model/service-spec.ts";
 import { type State, versionKey } from "../../../src/core/model/world.ts";
 import type { DeadlineRule } from "./deadline-check.ts";
@@ -57,9 +58,16 @@ function hasRoomFor(state: State, node: Node, template: TaskTemplate): boolean {
   return (
     node.confirmedDeadAtMs === undefined &&
     meetsConstraints(node, template) &&
+    (template.onLeaseLost === "keep" || hasWorkingWatchdog(state.nodeStatus.get(node.id))) &&
     // Generic resources have their own check, and a user must add them first.
     Object.keys(template.resources.reservations.generic).length === 0 &&
     taken + cpus <= (state.nodeStatus.get(node.id)?.resources.cpus ?? 0)
+  );
+}
+
+function hasWorkingWatchdog(status: NodeStatus | undefined): boolean {
+  return (
+    status?.protocol === PROTOCOL_VERSION && status.watchdog !== undefined && status.watchdog.problem === undefined
   );
 }
 

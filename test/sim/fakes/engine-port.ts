@@ -83,7 +83,9 @@ export class EnginePort implements ContainerEngine {
 
   startContainer(id: string): Promise<void> {
     this.#reportCall("start", id);
-    const call = { name: "start container", meanMs: START_MS, timeoutMs: START_TIMEOUT_MS };
+    const hasLease = this.#machine.containers.get(id)?.request?.task.leaseMs !== undefined;
+    const meanMs = START_MS + (hasLease ? this.#machine.trouble.lateStartMs : 0);
+    const call = { name: "start container", meanMs, timeoutMs: START_TIMEOUT_MS };
     return this.#call(call, () => this.#machine.start(this.#requireContainer(id)));
   }
 

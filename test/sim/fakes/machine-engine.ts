@@ -55,6 +55,8 @@ export type EngineFaults = {
   readonly eventDelayMs: number;
   /** The fraction of container names that a foreign container already uses. */
   readonly takenNames: number;
+  /** How long the daemon holds back the start of a container with a lease. */
+  readonly lateStartMs: number;
   /** Whether a full disk prevents new containers. */
   readonly isDiskFull: boolean;
 };
@@ -66,6 +68,7 @@ export const NO_ENGINE_FAULTS: EngineFaults = {
   slowness: 1,
   eventDelayMs: 0,
   takenNames: 0,
+  lateStartMs: 0,
   isDiskFull: false,
 };
 
@@ -98,6 +101,8 @@ export class MachineEngine {
   /** The simulation time at which the faults last changed or the daemon restarted. */
   troubledMs = 0;
   observer: EngineObserver = { created: () => {}, started: () => {}, ended: () => {}, asked: () => {} };
+  /** Whether the container's parent cgroup is frozen, so that its first process is killed before it runs. */
+  isFrozen: (container: SimContainer) => boolean = () => false;
 
   constructor(
     name: string,
@@ -171,6 +176,7 @@ export class MachineEngine {
 
   start(container: SimContainer): void {
     if (container.state === "running") return;
+    if (this.isFrozen(container)) throw new EngineError("failed", "unable to start container process");
     const taken = this.running.find((other) => sharePort(other, container));
     if (taken !== undefined)
       throw new EngineError(

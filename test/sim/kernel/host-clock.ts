@@ -17,6 +17,8 @@ export class HostClock {
   #wallOffsetMs = 0;
   #boots = 0;
   #undetectedStepsMs = 0;
+  /** The simulation times between which the boot clock last stood still. */
+  #standstill = { fromMs: -Infinity, untilMs: -Infinity, lengthMs: 0 };
 
   constructor(scheduler: Scheduler, rate: number, uptimeMs: number) {
     this.#scheduler = scheduler;
@@ -27,6 +29,24 @@ export class HostClock {
   reboot(): void {
     this.#bootedMs = this.#scheduler.nowMs - 1;
     this.#boots += 1;
+    this.#standstill = { fromMs: -Infinity, untilMs: -Infinity, lengthMs: 0 };
+  }
+
+  /** Stops the boot clock for a while, as a hypervisor does. With 0, it ends a standstill. */
+  standStill(forMs: number): void {
+    const { nowMs } = this.#scheduler;
+    if (forMs === 0 && nowMs >= this.#standstill.untilMs) return;
+    this.#bootedMs += this.#stoodStillMs();
+    this.#standstill = { fromMs: nowMs, untilMs: nowMs + forMs, lengthMs: forMs };
+  }
+
+  /** Whether the boot clock stands still, or did so during the last `ms`. */
+  hasStoodStillWithin(ms: number): boolean {
+    return this.#scheduler.nowMs < this.#standstill.untilMs + ms;
+  }
+
+  #stoodStillMs(): number {
+    return Math.min(this.#scheduler.nowMs - this.#standstill.fromMs, this.#standstill.lengthMs);
   }
 
   stepWall(byMs: number): void {
@@ -39,7 +59,7 @@ export class HostClock {
   }
 
   bootMs(): number {
-    return Math.floor((this.#scheduler.nowMs - this.#bootedMs) * this.rate);
+    return Math.floor((this.#scheduler.nowMs - this.#bootedMs - this.#stoodStillMs()) * this.rate);
   }
 
   nowMs(): number {

@@ -8,6 +8,7 @@ import { mountsVolume } from "../../../src/core/commands/volumes/volume-users.ts
 import type { StackSpec } from "../../../src/core/model/service-spec.ts";
 import { parseStagingName } from "../../../src/core/model/staging-volume.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
+import { OldWriterCheck } from "../checks/at-most-one.ts";
 import { ViolationRecorder } from "../checks/violation.ts";
 import { nextRunTime } from "../fakes/calendar.ts";
 import { simHasher } from "../fakes/trust.ts";
@@ -40,14 +41,15 @@ export function runVolumeSeed(options: RunOptions): RunResult {
   return run.result(options.seed);
 }
 
-/** A database with one or two volumes, which may have a second copy and backups. It may sleep when idle. */
+/** A database with one or two volumes, which may have a second copy and backups. It may sleep when idle, and may have a lease. */
 function randomStack(name: string, chance: SeededRandom): StackSpec {
   const service = serviceOf(name, "db", { replicas: 1, volume: `${name}_data` });
   const { container } = service.template;
   const secondName = `${name}${chance.happens(0.3) ? UNWRITTEN_SUFFIX : "_logs"}`;
   const second = container.mounts.map((mount) => ({ ...mount, volume: secondName, target: "/second" }));
   const mounts = [...container.mounts, ...(chance.happens(0.3) ? second : [])];
-  const template = { ...service.template, container: { ...container, mounts } };
+  const lease = chance.happens(0.3) && ({ onLeaseLost: "stop", leaseMs: 30_000 } as const);
+  const template = { ...service.template, container: { ...container, mounts }, ...lease };
   const sleep = chance.happens(0.3) && { scale: { min: 0, idleMs: 30_000, ports: [5432] } };
   const stack = stackOf(name, [{ ...service, template, ...sleep }]);
   const copy = { everyMs: 60_000, ...(chance.happens(0.4) && { promoteMs: 3_600_000 }) };
@@ -84,7 +86,12 @@ class VolumeRun {
     const findings = new ViolationRecorder(() => simulation.nowMs);
     const model = new VolumeModel(cluster);
     const checks = new DataChecks(findings, cluster, model);
-    simulation.observers.push(checks, new ProtectionChecks(findings, cluster, model), model);
+    simulation.observers.push(
+      checks,
+      new ProtectionChecks(findings, cluster, model),
+      new OldWriterCheck(findings, cluster),
+      model,
+    );
     simulation.journal.onError = (who, message, { reason = "" } = {}) => {
       if (/invariant broken|the plan does not converge/.test(`${message} ${reason}`))
         findings.report("broken", `${who}: ${message}: ${reason}`);

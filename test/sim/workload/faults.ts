@@ -246,7 +246,37 @@ const CONDITIONS: readonly Fault[] = [
   }),
 ];
 
-export const FAULTS: readonly Fault[] = [...NETWORK, ...PROCESSES, ...DISKS_AND_CLOCKS, ...ENGINES, ...CONDITIONS];
+const WATCHDOGS: readonly Fault[] = [
+  fault("watchdog killed", 20_000, 0, (_, { watchdog }) => {
+    watchdog.kill();
+    return undefined;
+  }),
+  fault("host paused with its clock", 90_000, 0, (_, host, chance) => {
+    const forMs = chance.oneOf(1_000, 20_000, 60_000);
+    host.suspend(forMs);
+    host.clock.standStill(forMs);
+    return undefined;
+  }),
+  fault("start completes late", 60_000, 0, ({ simulation: { network, scheduler } }, { address, engine }, chance) => {
+    const container = chance.pick(engine.running.filter((one) => one.request?.task.leaseMs !== undefined));
+    if (container === undefined) return undefined;
+    engine.trouble = { ...engine.trouble, lateStartMs: 100_000 };
+    engine.exit(container, 1);
+    network.isolate(address);
+    scheduler.after(10_000, undefined, () => (engine.trouble = { ...engine.trouble, lateStartMs: 0 }));
+    scheduler.after(chance.between(30_000, 70_000), undefined, () => network.heal(address));
+    return undefined;
+  }),
+];
+
+export const FAULTS: readonly Fault[] = [
+  ...NETWORK,
+  ...PROCESSES,
+  ...DISKS_AND_CLOCKS,
+  ...ENGINES,
+  ...CONDITIONS,
+  ...WATCHDOGS,
+];
 
 function fault(name: string, everyMs: number, lastsMs: number, begin: StartFault): Fault {
   return { name, everyMs, lastsMs, begin };

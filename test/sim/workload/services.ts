@@ -114,7 +114,7 @@ export class ServiceGenerator {
 
   /** Randomly marks a template as one that must never run twice. */
   #maybeWithTaskLease(made: TaskTemplate): TaskTemplate {
-    const leaseMs = this.#chance.oneOf(10_000, 15_000, 30_000);
+    const leaseMs = this.#chance.oneOf(20_000, 25_000, 30_000);
     return this.#chance.happens(0.3) ? { ...made, onLeaseLost: "stop", leaseMs } : made;
   }
 

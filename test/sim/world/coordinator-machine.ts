@@ -189,7 +189,6 @@ export class CoordinatorMachine implements NetworkMachine {
       hash: (text) => simHasher.hash(text),
       hashBytes: (bytes) => simHasher.hashBytes(bytes),
       nextRunTime,
-      hasFence: true,
     };
     return running.queue.commit((state) => command(state, context));
   }

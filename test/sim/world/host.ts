@@ -13,7 +13,7 @@ import { IssuerKeys } from "../../../workers/agent/session/issuer.ts";
 import { AgentFiles } from "../fakes/agent-files.ts";
 import type { Connection } from "../fakes/connection.ts";
 import { EnginePort } from "../fakes/engine-port.ts";
-import { Watchdog } from "../fakes/watchdog.ts";
+import { SimWatchdog } from "../fakes/watchdog.ts";
 import { MachineEngine } from "../fakes/machine-engine.ts";
 import { MachineRules } from "../fakes/machine-rules.ts";
 import { type PeerConnection, SimPeerLinks } from "../fakes/peer-links.ts";
@@ -49,11 +49,11 @@ export class Host implements NetworkMachine {
   readonly files: AgentFiles;
   readonly engine: MachineEngine;
   readonly rules: MachineRules;
+  readonly watchdog: SimWatchdog;
   readonly chance: SeededRandom;
   /** "written": the agent has written a file and not yet got the result. "asked": it calls the engine. */
   readonly crashPoints = new CrashPoints<"written" | "asked">();
   readonly #simulation: Simulation;
-  readonly #watchdog: Watchdog;
   #machine: Lifetime | undefined;
   #process: Lifetime | undefined;
   #core: AgentCore | undefined;
@@ -116,11 +116,11 @@ export class Host implements NetworkMachine {
         this.crashPoints.reach("asked");
       },
     };
-    this.#watchdog = new Watchdog(this.files, this.engine, this.clock, (container, endedBootMs) => {
+    this.watchdog = new SimWatchdog(this.files, this.engine, this.clock, (container, endedBootMs) => {
       this.#log(`the fence kills ${container.name}`);
       for (const witness of simulation.observers) witness.watchdogKilled(this, container, endedBootMs);
     });
-    this.#watchdog.start(scheduler, this.#machine);
+    this.watchdog.boot(this.#machine);
     simulation.network.add(this);
     simulation.hosts.push(this);
   }
@@ -232,6 +232,7 @@ export class Host implements NetworkMachine {
             ),
         },
         liveContainers: () => new Set(this.engine.running.map(({ id }) => id)),
+        watchdog: this.watchdog,
         admitTask: this.admitTask,
         portOwners: () => () => undefined,
         containerNetwork: {
@@ -272,6 +273,7 @@ export class Host implements NetworkMachine {
     const lifetime = this.#process;
     if (lifetime?.isAlive !== true) return;
     lifetime.end();
+    this.watchdog.stop();
     for (const connection of this.connections) connection.processEnded("agent");
     this.connections.clear();
     for (const wire of this.peerConnections) wire.processEnded(this);
@@ -321,6 +323,7 @@ export class Host implements NetworkMachine {
 
   resume(): void {
     this.frozenMs = Math.min(this.frozenMs, this.#simulation.nowMs);
+    this.clock.standStill(0);
     this.#machine?.unpause();
     this.#process?.unpause();
     this.#simulation.scheduler.releasePostponed();
@@ -347,7 +350,7 @@ export class Host implements NetworkMachine {
     this.#boots += 1;
     this.#log("boots");
     this.#machine = new Lifetime(this.name);
-    this.#watchdog.start(this.#simulation.scheduler, this.#machine);
+    this.watchdog.boot(this.#machine);
     this.clock.reboot();
     this.engine.daemonUp();
     this.#simulation.network.notifyChange();

@@ -92,6 +92,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
       cpus: info.NCPU,
       memoryBytes: info.MemTotal,
       rootDir: info.DockerRootDir,
+      cgroupDriver: info.CgroupDriver,
       registries: readRegistrySettings(info),
     };
   }

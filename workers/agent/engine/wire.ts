@@ -74,6 +74,7 @@ export type InfoJson = {
   readonly NCPU: number;
   readonly MemTotal: number;
   readonly DockerRootDir: string;
+  readonly CgroupDriver?: string;
   readonly HttpsProxy?: string;
   readonly NoProxy?: string;
   readonly RegistryConfig?: {

@@ -4,7 +4,7 @@
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import { CLEAN_EXIT_MESSAGE, CLEAN_EXIT_RESTART_HINT } from "../../../src/core/facts/restarts.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import { leaseExpiredReason } from "./plan-lease.ts";
+import { leaseExpiredReason, watchdogKillReason } from "./plan-lease.ts";
 import { exitReason, externalStopReason } from "./reasons.ts";
 import { endAttempt } from "./transitions.ts";
 import type { PlanInput, ObservedContainer, TaskRun } from "./types.ts";
@@ -33,7 +33,9 @@ export function endAttemptOnExit(
     ...(lastOutput === "" ? {} : { lastOutput }),
   };
   const stopReason =
-    run.failureReason ?? (run.isLeaseExpired === undefined ? undefined : leaseExpiredReason(assignment.leaseMs ?? 0));
+    run.failureReason ??
+    watchdogKillReason(input, assignment) ??
+    (run.isLeaseExpired === undefined ? undefined : leaseExpiredReason(assignment.leaseMs ?? 0));
   if (stopReason !== undefined) {
     const interrupted = run.failureReason === undefined;
     const cause = run.status.healthy === false ? "health_check" : "exit";

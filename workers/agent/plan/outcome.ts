@@ -4,14 +4,15 @@
 import type { TaskFailureCause } from "../../../src/contract/constants.ts";
 import { startFailureCause } from "../../../src/core/facts/docker-errors.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import { watchdogKillReason } from "./plan-lease.ts";
 import { startFailureReason } from "./reasons.ts";
 import { afterResize } from "./resize.ts";
 import { advance, markStartFailed, endAttempt, isEnded } from "./transitions.ts";
-import type { ImageFact, Operation, Outcome, PortOwner, TaskRun } from "./types.ts";
+import type { ImageFact, Operation, Outcome, PlanInput, PortOwner, TaskRun } from "./types.ts";
 
 const NO_SPACE_PATTERN = /no space left on device/i;
 
-export type OutcomeContext = {
+export type OutcomeContext = Pick<PlanInput, "watchdog"> & {
   readonly nodeName: string;
   readonly nowMs: number;
   readonly portOwner: PortOwner;
@@ -46,6 +47,9 @@ export function applyOutcome(
   // is retried.
   if (operation.kind === "start" && outcome.errorKind === "timeout")
     return advance(run, "starting", context.nowMs, { reason: outcome.reason });
+  const killReason = operation.kind === "start" ? watchdogKillReason(context, assignment) : undefined;
+  if (killReason !== undefined)
+    return endAttempt(run, assignment, { state: "failed", reason: killReason, interrupted: true }, context.nowMs);
   const reason = startFailureReason(outcome.errorKind, outcome.reason, assignment, context.nodeName, context.portOwner);
   return endAttempt(
     run,

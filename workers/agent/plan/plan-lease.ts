@@ -31,13 +31,25 @@ export function stopsOnLeaseExpiry(
     }));
 }
 
-/** Returns why the task must wait for its lease, or undefined if it may start. */
+/** Returns why the task must wait for its lease or for the watchdog, or undefined if it may start. */
 export function leaseWaitReason(
-  input: Pick<PlanInput, "leaseLeftMs">,
+  input: Pick<PlanInput, "leaseLeftMs" | "watchdog">,
   { leaseMs }: TaskAssignment,
 ): string | undefined {
-  if (leaseMs === undefined || input.leaseLeftMs(leaseMs) > START_MARGIN_MS) return undefined;
-  return `waits for its lease: no coordinator has confirmed it for ${leaseMs / 1_000} s`;
+  if (leaseMs === undefined) return undefined;
+  if (input.leaseLeftMs(leaseMs) <= START_MARGIN_MS)
+    return `waits for its lease: no coordinator has confirmed it for ${leaseMs / 1_000} s`;
+  const problem = input.watchdog.problem();
+  return problem === undefined ? undefined : `waits for the watchdog of its node: ${problem}`;
+}
+
+/** Returns the status reason for a task if the watchdog has killed its current attempt. */
+export function watchdogKillReason(
+  { watchdog }: Pick<PlanInput, "watchdog">,
+  { taskId, leaseMs }: TaskAssignment,
+): string | undefined {
+  if (leaseMs === undefined || !watchdog.hasKilled(taskId)) return undefined;
+  return "the watchdog killed it, because its lease had expired or its host went to sleep";
 }
 
 /**

@@ -13,6 +13,7 @@ import type {
 } from "../../../src/core/model/assignments.ts";
 import type { ContainerRequest, EngineContainer, SentSignal } from "../../../src/ports/container-engine.ts";
 import type { BridgeMismatch } from "../engine/bridge-options.ts";
+import type { Watchdog } from "../fence/task-fence.ts";
 
 /** The name of the Docker network that every task joins, and of its bridge interface. */
 export const BRIDGE = "davit0";
@@ -165,6 +166,8 @@ export type PlanInput = {
    * less, the task must not run.
    */
   readonly leaseLeftMs: (leaseMs: number) => number;
+  /** Asked only about tasks with a lease. */
+  readonly watchdog: Pick<Watchdog, "problem" | "hasKilled">;
   /** The IDs of the containers that are being stopped. */
   readonly stoppingContainerIds: ReadonlySet<string>;
   /** The subjects of the operations that are in progress. */

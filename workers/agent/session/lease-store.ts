@@ -9,10 +9,6 @@ import type { Log } from "../../../src/ports/log.ts";
 import type { AgentDisk } from "../state/disk.ts";
 
 const LEASE_FILE = "lease.json";
-/**
- * The format of the lease file. An external safeguard also reads it, to stop tasks with an expired lease if the agent
- * fails to do so.
- */
 type StoredLease = { readonly endsBootMs: number; readonly confirmedBootMs?: number };
 
 export class LeaseStore {
@@ -40,6 +36,11 @@ export class LeaseStore {
   /** When the node's lease expires, in boot-time milliseconds. */
   get endsBootMs(): number {
     return this.#lease.endsBootMs;
+  }
+
+  /** When the newest confirmed heartbeat was sent, in boot-time milliseconds. Task leases count from then. */
+  get confirmedBootMs(): number {
+    return this.#lease.confirmedBootMs;
   }
 
   /**

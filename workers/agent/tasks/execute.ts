@@ -46,6 +46,8 @@ export type ExecuteContext = {
    * Otherwise records that the task is about to use the volumes.
    */
   readonly admitTask: (taskId: TaskId) => Promise<void>;
+  /** Gives a task with a lease the parent cgroup that the watchdog watches. Returns other requests unchanged. */
+  readonly withCgroup: (request: ContainerRequest) => Promise<ContainerRequest>;
   /** Returns whether a task may still be started. Check it again after an await. */
   readonly mayStart: (taskId: TaskId) => boolean;
   /** Writes the run records to disk. Called before a container is created, resized or removed. */
@@ -163,7 +165,7 @@ async function runOnContainer(
     case "create": {
       await flush();
       const { name, labels } = operation.request;
-      const request = await withSecretVariables(context, operation.request);
+      const request = await withSecretVariables(context, await context.withCgroup(operation.request));
       const containerId = await engine.createContainer(request, await prepareMounts(context, request));
       view.put({ id: containerId, name, labels, state: "created", imageId: "" });
       return { ok: true, containerId };

@@ -8,9 +8,10 @@ import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
-import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
+import type { ContainerEngine, ContainerRequest } from "../../../src/ports/container-engine.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { ConnectionCounter, NetworkState, ContainerNetwork } from "../../../src/ports/node-network.ts";
+import type { TaskFence, Watchdog } from "../fence/task-fence.ts";
 import type { ConfigStore } from "../state/config-store.ts";
 import type { AssignmentStore } from "../state/assignment-store.ts";
 import type { SecretStore } from "../state/secret-store.ts";
@@ -67,6 +68,8 @@ export type ReconcilerContext = {
    * may run only until the lease expires.
    */
   readonly leaseLeftMs: (leaseMs: number) => number;
+  readonly watchdog: Watchdog;
+  readonly fence: TaskFence;
   readonly containerNetwork: ContainerNetwork;
   readonly fetchImage?: ExecuteContext["fetchImage"];
   /** Called before a task's container starts. Checks that the task may use its volumes, and records that use. */
@@ -178,6 +181,7 @@ export class Reconciler {
         ),
       ),
       leaseLeftMs: this.#context.leaseLeftMs,
+      watchdog: this.#context.watchdog,
       portOwner: (port, hostIp) => (owners ??= portOwners())(port, hostIp),
       uptimeMs: clock.bootMs() - this.#startedBootMs,
       nowMs: clock.nowMs(),
@@ -235,6 +239,7 @@ export class Reconciler {
         mayStart: (taskId) => this.#mayStart(taskId),
         restoreSecrets: (taskId) => this.#restoreSecrets(taskId),
         admitTask: (taskId) => this.#admitTask(taskId),
+        withCgroup: (request) => this.#withCgroup(request),
         flush: () => this.#context.runs.flush(),
         onProgress: (pullOperation, text) => log.debug(`${describeOperation(pullOperation)}: ${text}`),
         warn: (text) => log.warn(text, { container: operation.kind === "stop" ? operation.containerId : undefined }),
@@ -255,8 +260,20 @@ export class Reconciler {
   }
 
   async #admitTask(taskId: TaskId): Promise<void> {
-    const { assignments, admitTask } = this.#context;
-    await admitTask?.(assignments.tasks.get(taskId)?.volumes ?? []);
+    const { assignments, admitTask, fence } = this.#context;
+    const assignment = assignments.tasks.get(taskId);
+    await admitTask?.(assignment?.volumes ?? []);
+    // The container may have outlived its cgroup in a reboot.
+    if (assignment?.leaseMs !== undefined) await fence.guard(taskId);
+  }
+
+  async #withCgroup(request: ContainerRequest): Promise<ContainerRequest> {
+    const { fence, watchdog } = this.#context;
+    const { task } = request;
+    if (task.leaseMs === undefined) return request;
+    await fence.guard(task.taskId);
+    const runtime = { ...task.container.runtime, cgroupParent: await watchdog.cgroupParent(task.taskId) };
+    return { ...request, task: { ...task, container: { ...task.container, runtime } } };
   }
 
   #mayStart(taskId: TaskId): boolean {
@@ -275,7 +292,7 @@ export class Reconciler {
   }
 
   #applyOutcome(operation: Operation, outcome: Outcome): void {
-    const { view, assignments, runs, clock, log, portOwners } = this.#context;
+    const { view, assignments, runs, clock, log, portOwners, watchdog } = this.#context;
     const nowMs = clock.nowMs();
     const nodeName = assignments.node?.nodeName ?? "this node";
     if (!outcome.ok)
@@ -291,6 +308,7 @@ export class Reconciler {
       nodeName,
       nowMs,
       portOwner: (port, hostIp) => portOwners()(port, hostIp),
+      watchdog,
     });
     if (updated !== run) this.#record([updated], []);
   }

@@ -4,7 +4,9 @@
 
 import { portOwner } from "../../facts/ports.ts";
 import { MAX_TASK_LEASE_MS, MAX_REPLACE_AFTER_MS, MIN_TASK_LEASE_MS } from "../../facts/tasks.ts";
+import { FENCING_TOKEN_VARIABLE } from "../../model/fencing-token.ts";
 import {
+  type ContainerSpec,
   isJobMode,
   MAX_DRAIN_MS,
   type PortSpec,
@@ -139,27 +141,35 @@ function validateService(spec: ServiceSpec, context: CommandContext): readonly V
     ...validateTexts(spec),
     ...validateSecretUse(spec),
   );
-  return [...errors, ...validateFailover(spec, context)];
+  return [...errors, ...validateFailover(spec)];
 }
 
-/**
- * Validates the settings that control what happens to tasks on a lost node. `hasFence` is true if nodes have a watchdog
- * that stops tasks when their lease expires, even if the agent is dead.
- */
-function validateFailover(
-  { name, mode, template, replaceAfterMs }: ServiceSpec,
-  { hasFence }: CommandContext,
-): readonly ValidationError[] {
+/** Returns the settings that conflict with the cgroup and the variable that davit gives a task with a lease. */
+function conflictsWithLease({ runtime, env, secretEnv = [] }: ContainerSpec): readonly string[] {
+  const isSet = {
+    cgroup_parent: runtime.cgroupParent !== undefined,
+    cpu_shares: runtime.cpuShares !== undefined,
+    "blkio_config.weight": runtime.blkio?.weight !== undefined,
+    "blkio_config.weight_device": runtime.blkio?.weightDevices !== undefined,
+  };
+  const messages = Object.entries(isSet).flatMap(([key, isUsed]) =>
+    isUsed
+      ? [`${key} is not possible with on_lease_lost: stop, because each such task has a parent cgroup of its own`]
+      : [],
+  );
+  const setsToken =
+    FENCING_TOKEN_VARIABLE in env || secretEnv.some(({ variable }) => variable === FENCING_TOKEN_VARIABLE);
+  return setsToken
+    ? [...messages, `remove the variable ${FENCING_TOKEN_VARIABLE}: with on_lease_lost: stop, davit sets it`]
+    : messages;
+}
+
+/** Validates the settings that control what happens to tasks on a lost node. */
+function validateFailover({ name, mode, template, replaceAfterMs }: ServiceSpec): readonly ValidationError[] {
   const { onLeaseLost, leaseMs } = template;
   const errors: ValidationError[] = [];
-  if (onLeaseLost === "stop" && hasFence !== true)
-    errors.push({
-      code: "not_supported",
-      where: name,
-      message:
-        "x-davit.on_lease_lost: 'stop' is not supported yet: it needs a watchdog on the node that works without the agent",
-      hint: "leave it out. With a local volume, no replacement task starts on another node anyway. To give a lost node time to return, set replace_after",
-    });
+  if (onLeaseLost === "stop")
+    errors.push(...conflictsWithLease(template.container).map((message) => validationError(name, message)));
   if (onLeaseLost === "stop" && isJobMode(mode))
     errors.push(validationError(name, "x-davit.on_lease_lost: 'stop' is not possible for jobs"));
   if (leaseMs !== undefined && onLeaseLost !== "stop")

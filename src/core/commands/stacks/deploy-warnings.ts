@@ -2,6 +2,7 @@
 
 import { backupObstacles } from "../../facts/backup-obstacles.ts";
 import { declaredName, volumesWithData } from "../../facts/per-replica-volumes.ts";
+import { isPresent, serviceNameOf, templateOf } from "../../facts/tasks.ts";
 import type { Change } from "../../model/records.ts";
 import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import { applyChanges, copyState, type State } from "../../model/world.ts";
@@ -31,7 +32,21 @@ export function serviceWarnings(state: State, services: readonly ServiceSpec[]):
     ...placementWarnings(state, services),
     ...services.flatMap((service) => sharedVolumeWarning(service) ?? []),
     ...services.flatMap((service) => retainedDataNote(service, state.volume.values()) ?? []),
+    ...services.flatMap((service) => unleasedTasksWarning(state, service) ?? []),
   ];
+}
+
+function unleasedTasksWarning(state: State, { name, template }: ServiceSpec): string | undefined {
+  if (template.onLeaseLost !== "stop") return undefined;
+  const hasUnleasedTask = [...state.task.values()].some(
+    (task) =>
+      task.nodeId !== undefined &&
+      isPresent(state, task) &&
+      serviceNameOf(task, state) === name &&
+      templateOf(state, task)?.onLeaseLost === "keep",
+  );
+  if (!hasUnleasedTask) return undefined;
+  return `${name}: its present tasks have no lease, so on_lease_lost: stop holds only once they have all stopped`;
 }
 
 /** Warns about volume backups that will not work once the deployment's `changes` are applied. */

@@ -4,9 +4,11 @@
 
 import { isLost } from "../../facts/nodes.ts";
 import { formatSpan } from "../../facts/rollouts.ts";
+import { hasReleasedResources, taskReplacementDelayMs } from "../../facts/tasks.ts";
 import { checkNotOnHold, volumeHold } from "../../facts/volume-holds.ts";
 import { volumeReplicaOf, primaryNodeOf, replicationLagMs, staleDataNodesOf } from "../../facts/volume-replicas.ts";
 import { DavitError } from "../../model/errors.ts";
+import type { NodeId } from "../../model/ids.ts";
 import type { Volume } from "../../model/records.ts";
 import type { VolumeReplica } from "../../model/volume-replica.ts";
 import type { State, World } from "../../model/world.ts";
@@ -109,8 +111,23 @@ export function shouldAutoPromote(world: World, replica: VolumeReplica, nowMs: n
   const replicaLagMs = replicationLagMs(state, replica, nowMs);
   if (maxLagsMs.length === 0 || node === undefined || replicaLagMs === undefined || failoverSuspended) return false;
   if (!isLost(world, node.id) || replicaLagMs > Math.min(...maxLagsMs)) return false;
-  const isPresumedDead = node.confirmedDeadAtMs !== undefined || world.unresponsiveMs(node.id) >= AUTO_PROMOTE_DELAY_MS;
+  const isPresumedDead =
+    node.confirmedDeadAtMs !== undefined ||
+    world.unresponsiveMs(node.id) >= autoPromoteDelayMs(world, replica, node.id);
   return isPresumedDead && promotionBlocker(world, replica, nowMs) === undefined;
+}
+
+/** Tasks with a long lease may write to the primary data for longer than the usual delay. */
+function autoPromoteDelayMs(world: World, { volumeIds }: VolumeReplica, primaryNodeId: NodeId): number {
+  const { state } = world;
+  const names = new Set(volumeIds.map((id) => state.volume.get(id)?.name));
+  const writers = [...state.task.values()].filter(
+    (task) =>
+      task.nodeId === primaryNodeId &&
+      task.volumes.some((name) => names.has(name)) &&
+      !hasReleasedResources(state, task),
+  );
+  return Math.max(AUTO_PROMOTE_DELAY_MS, ...writers.map((task) => taskReplacementDelayMs(world, task)));
 }
 
 /**

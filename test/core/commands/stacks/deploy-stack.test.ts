@@ -193,12 +193,6 @@ describe("deploy validation", () => {
       says: "is a global-job and needs 'job'",
     },
     {
-      what: "on_lease_lost: stop",
-      service: serviceOf("shop", "web", { template: { onLeaseLost: "stop" } }),
-      code: "not_supported",
-      says: "on_lease_lost",
-    },
-    {
       what: "a name that is none",
       service: { ...serviceOf("shop", "web"), name: "Shop Web" },
       code: "invalid_input",

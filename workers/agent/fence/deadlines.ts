@@ -1,0 +1,37 @@
+// Computes the deadlines at which the watchdog kills tasks with a lease, and converts them to and from the text of the
+// file that it reads. Has no side effects.
+
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+
+/** Milliseconds since boot, by task ID. A task without a deadline must not run. */
+export type Deadlines = ReadonlyMap<string, number>;
+
+/**
+ * Returns the deadlines that lie in the future. `confirmedBootMs` is when the newest confirmed heartbeat was sent.
+ *
+ * A task that is to stop gets no new deadline once its last one has passed. The coordinator may have replaced it by
+ * then, and Docker may still complete a start that it received long ago.
+ */
+export function nextDeadlines(
+  previous: Deadlines,
+  tasks: Iterable<TaskAssignment>,
+  confirmedBootMs: number,
+  bootMs: number,
+): Deadlines {
+  const deadlines = new Map([...previous].filter(([, deadlineMs]) => deadlineMs > bootMs));
+  for (const { taskId, leaseMs, desired, container } of tasks) {
+    if (leaseMs === undefined || (desired !== "running" && !deadlines.has(taskId))) continue;
+    const deadlineMs = Math.floor(confirmedBootMs + leaseMs + container.stopGraceMs);
+    if (deadlineMs > bootMs) deadlines.set(taskId, deadlineMs);
+  }
+  return deadlines;
+}
+
+export function formatDeadlines(deadlines: Deadlines): string {
+  return [...deadlines].map(([taskId, deadlineMs]) => `${taskId} ${deadlineMs}\n`).join("");
+}
+
+/** Skips lines that cannot be read, as the watchdog does. */
+export function parseDeadlines(text: string): Deadlines {
+  return new Map([...text.matchAll(/^(\S+) (\d+)$/gm)].map(([, taskId = "", ms]) => [taskId, Number(ms)]));
+}

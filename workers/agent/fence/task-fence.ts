@@ -1,0 +1,101 @@
+// The agent's side of the watchdog, which kills tasks with a lease when the agent or Docker fails to stop them. It
+// keeps the deadlines current, gives each such task a cgroup before its container exists, and removes it afterwards.
+
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import { reasonOf } from "../../../src/core/model/errors.ts";
+import type { TaskId } from "../../../src/core/model/ids.ts";
+import type { NodeStatus } from "../../../src/core/model/records.ts";
+import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
+import type { Clock } from "../../../src/ports/clock.ts";
+import type { Log } from "../../../src/ports/log.ts";
+import type { AgentDisk } from "../state/disk.ts";
+import { formatDeadlines, nextDeadlines, parseDeadlines } from "./deadlines.ts";
+import { FENCE_FILES } from "./units.ts";
+
+/** The watchdog on the host, and the cgroups that it watches. */
+export interface Watchdog {
+  /** Keeps the watchdog running until `stop`. Calls `onChange` when `problem` has a new result. */
+  start(onChange: () => void): void;
+  /** Leaves the watchdog itself running. */
+  stop(): void;
+  /** Returns why tasks cannot rely on the watchdog now, or undefined if they can. */
+  problem(): string | undefined;
+  /** True until the first test has ended. */
+  readonly isTesting: boolean;
+  /** The tasks that have a cgroup. */
+  readonly taskIds: ReadonlySet<TaskId>;
+  /** Creates the task's cgroup unless it exists, and resets `hasKilled`. */
+  createCgroup(taskId: TaskId): Promise<void>;
+  /** Returns the task's cgroup in the form that the container engine expects for a parent. */
+  cgroupParent(taskId: TaskId): Promise<string>;
+  removeCgroup(taskId: TaskId): Promise<void>;
+  hasKilled(taskId: TaskId): boolean;
+}
+
+/** Returns what the node reports about its watchdog. */
+export function watchdogFacts(watchdog: Watchdog): NonNullable<NodeStatus["watchdog"]> {
+  const problem = watchdog.problem();
+  return problem === undefined ? {} : { problem, ...(watchdog.isTesting && { isTesting: true }) };
+}
+
+export type TaskFenceContext = {
+  readonly watchdog: Watchdog;
+  readonly disk: Pick<AgentDisk, "readVolatile" | "writeVolatile">;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly tasks: () => ReadonlyMap<TaskId, TaskAssignment>;
+  readonly confirmedBootMs: () => number;
+};
+
+export class TaskFence {
+  readonly #context: TaskFenceContext;
+  readonly #writes = new SerialQueue();
+  /** Separate from the writes, because a removal waits for systemd, and a deadline must not. */
+  readonly #cgroupChanges = new SerialQueue();
+  readonly #removing = new Set<TaskId>();
+  /** The text of the deadlines' file, once it has been read. */
+  #written: string | undefined;
+
+  constructor(context: TaskFenceContext) {
+    this.#context = context;
+  }
+
+  /** Call this when a heartbeat is confirmed. */
+  renew(): void {
+    this.#writeDeadlines().catch((error: unknown) =>
+      this.#context.log.error("cannot write the deadlines for the watchdog", { reason: reasonOf(error) }),
+    );
+  }
+
+  /** Call this before a container of a task with a lease is created or started. */
+  async guard(taskId: TaskId): Promise<void> {
+    await this.#writeDeadlines();
+    await this.#cgroupChanges.run(() => this.#context.watchdog.createCgroup(taskId));
+  }
+
+  /** Removes the cgroups that are not needed. `hasContainer` must reflect a complete list from the engine. */
+  release(hasContainer: (taskId: TaskId) => boolean): void {
+    const { watchdog, tasks, log } = this.#context;
+    const isNeeded = (taskId: TaskId): boolean => tasks().get(taskId)?.desired === "running" || hasContainer(taskId);
+    for (const taskId of watchdog.taskIds) {
+      if (this.#removing.has(taskId) || isNeeded(taskId)) continue;
+      this.#removing.add(taskId);
+      this.#cgroupChanges
+        .run(async () => (isNeeded(taskId) ? undefined : await watchdog.removeCgroup(taskId)))
+        .catch((error: unknown) => log.warn("cannot remove a task's cgroup", { taskId, reason: reasonOf(error) }))
+        .finally(() => this.#removing.delete(taskId));
+    }
+  }
+
+  #writeDeadlines(): Promise<void> {
+    const { disk, clock, tasks, confirmedBootMs } = this.#context;
+    return this.#writes.run(async () => {
+      this.#written ??= (await disk.readVolatile(FENCE_FILES.deadlines)) ?? "";
+      const previous = parseDeadlines(this.#written);
+      const text = formatDeadlines(nextDeadlines(previous, tasks().values(), confirmedBootMs(), clock.bootMs()));
+      if (text === this.#written) return;
+      await disk.writeVolatile(FENCE_FILES.deadlines, text);
+      this.#written = text;
+    });
+  }
+}
