@@ -1,6 +1,6 @@
 // Runs the suites and adds up what they counted. The last line is the sum alone: "N passed, N failed, N skipped".
 // A tool counts as one check. A suite that ran nothing, or that ended without a report, is a failure; a missing lab too.
-// Usage: node scripts/test.mjs check|all|long|kernel [file…]   (files: only these of the tests, no tools)
+// Usage: node scripts/test.mjs check|all|long|kernel|standby [file…]   (files: only these of the tests, no tools)
 
 import { spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -32,6 +32,7 @@ const SUITES = [
   { name: "simulation", config: "vitest.sim.config.ts", folder: "test/sim/long", runsWith: ["long"] },
   { name: "long lab", config: "vitest.long-lab.config.ts", folder: "test/lab/long", runsWith: ["long"] },
   { name: "kernel", config: "vitest.kernel.config.ts", folder: "test/lab/kernel", runsWith: ["kernel"] },
+  { name: "standby", config: "vitest.standby.config.ts", folder: "test/lab/standby", runsWith: ["standby"] },
 ];
 
 let running;
@@ -111,8 +112,8 @@ function suiteOf(file) {
 
 async function main() {
   const [what = "all", ...files] = process.argv.slice(2);
-  if (!["check", "all", "long", "kernel"].includes(what)) {
-    process.stderr.write("usage: node scripts/test.mjs check|all|long|kernel [file…]\n");
+  if (!["check", "all", "long", "kernel", "standby"].includes(what)) {
+    process.stderr.write("usage: node scripts/test.mjs check|all|long|kernel|standby [file…]\n");
     return 2;
   }
   const steps = files.length === 0 && ["check", "all"].includes(what) ? TOOLS.map((tool) => () => runTool(tool)) : [];

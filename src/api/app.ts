@@ -29,6 +29,7 @@ import { rolloutHandlers } from "./rollouts.ts";
 import { secretHandlers } from "./secrets.ts";
 import { serviceHandlers } from "./services.ts";
 import { stackHandlers } from "./stacks.ts";
+import { standbyHandlers } from "./standby.ts";
 import { statusHandlers } from "./status.ts";
 import { systemHandlers } from "./system.ts";
 import { taskStreamHandlers } from "./task-streams.ts";
@@ -87,6 +88,7 @@ function createHandlers(deps: ApiDependencies): Handlers<Contract> {
     ...systemHandlers(deps),
     ...statusHandlers(deps),
     ...nodeHandlers(deps),
+    ...standbyHandlers(deps),
     ...serviceHandlers(deps),
     ...jobHandlers(deps),
     ...rolloutHandlers(deps),
@@ -117,8 +119,10 @@ function addAuthAndLimits(app: OpenAPIHono<ApiEnv>, deps: ApiDependencies): void
   const limits = new RequestLimits();
   let issuerKeyCount = backend.world().state.issuerKey.size;
   app.use(async (c, next) => {
-    const { transport } = c.env;
-    if (transport === "tcp" && options.allowAnyHost !== true) checkHost(c.req.header("host"));
+    const { transport, allowAnyHost = options.allowAnyHost } = c.env;
+    if (transport === "tcp" && allowAnyHost !== true) checkHost(c.req.header("host"));
+    if (options.isActing?.() === false)
+      throw new DavitError("unavailable", "this coordinator is no longer the primary", { hint: "try again" });
     const releases = [limits.acquireForTransport(transport)];
     try {
       const { size } = backend.world().state.issuerKey;

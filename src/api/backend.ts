@@ -24,6 +24,7 @@ import type { StorageStatus } from "../core/problems/coordinator.ts";
 import type { TaskStreamRequest } from "../core/protocol/task-streams.ts";
 import type { InspectImageRequest, InspectImageResponse, ResolveImageResponse } from "../core/protocol/image-calls.ts";
 import type { NotificationBackend } from "./notification-backend.ts";
+import type { StandbyBackend } from "./standby-backend.ts";
 import type { UsageBackend } from "./usage-backend.ts";
 import type { BlobStore } from "../images/blob-store.ts";
 import type {
@@ -221,6 +222,8 @@ export interface Backend {
   sourceSnapshots(source: BackupSource, viaNode: NodeId): Promise<readonly Snapshot[]>;
   /** The state of the notification channels, and the latest messages. */
   readonly notifications: NotificationBackend;
+  /** The standby coordinator. */
+  readonly standby: StandbyBackend;
   /** Resource usage of nodes, services and tasks. */
   readonly usage: UsageBackend;
   /**

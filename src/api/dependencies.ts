@@ -21,6 +21,8 @@ export type ApiOptions = {
    * Accept any Host header. Set when the TCP listener is not on loopback, because clients may then use any name for it.
    */
   readonly allowAnyHost?: boolean;
+  /** Returns false once a standby may have replaced this coordinator. It then answers every request with 503. */
+  readonly isActing?: () => boolean;
   /** Interval between keep-alive comments on event streams. Default: 15 s. */
   readonly keepAliveMs?: number;
 };

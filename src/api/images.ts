@@ -46,11 +46,14 @@ export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       if (size > MAX_IMAGE_BYTES)
         throw new DavitError("too_large", `the layer is larger than ${MAX_IMAGE_BYTES / 1024 ** 3} GiB`);
       await blobs.receive({ digest, sizeBytes: size }, offset, readUploadBody(deps, c.req.raw));
+      // Clients wait for an upload without a time limit, but not for the request that adds the image.
+      if ((await blobs.sizeOf(digest)) === size) await backend.standby.copyLayers([{ digest, sizeBytes: size }]);
       return undefined;
     },
     "POST /v1/images": async ({ body, actor }) => {
       requireStackAccess(deps, actor, "image.push", body.stack);
       const content = await readImageContent(blobs, body.config);
+      await backend.standby.copyLayers(blobsOf(content));
       const { result } = await mutate(deps, actor, "image.push", addImage(body, content));
       await blobs.release(blobsOf(content));
       return await imageView(backend, result, imageUsers(backend.world().state));

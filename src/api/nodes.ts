@@ -35,11 +35,11 @@ export function nodeHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   return { ...nodeRecordHandlers(deps), ...removedNodeHandlers(deps), ...hostOperationHandlers(deps) };
 }
 
-function findNode({ backend }: ApiDependencies, ref: string): Node {
+export function findNode({ backend }: ApiDependencies, ref: string): Node {
   return findByNameOrId("node", backend.world().state.node.values(), ref);
 }
 
-function toView(deps: ApiDependencies, node: Node): NodeView {
+export function toView(deps: ApiDependencies, node: Node): NodeView {
   const [firstView] = viewsOfNodes(deps, [node]);
   invariant(firstView !== undefined, `no view of ${node.name}`);
   return firstView;
@@ -166,7 +166,7 @@ function hostOperationHandlers(deps: ApiDependencies) {
 }
 
 /** Runs a long operation on a host. Streams its steps as `progress` events and its outcome as a `result` event. */
-function progressStream(
+export function progressStream(
   deps: ApiDependencies,
   actor: Actor,
   operation: (

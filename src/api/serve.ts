@@ -22,6 +22,11 @@ export type ApiServer = {
   readonly port: number | undefined;
   /** Also listens on a Unix socket where, as on TCP, each request needs a token. */
   readonly listenForTokens: (socketPath: string) => void;
+  /**
+   * Also listens on a Unix socket for what a standby forwards from a TCP address other than loopback. Each request
+   * needs a token, and may have any Host header.
+   */
+  readonly listenForAnyHost: (socketPath: string) => void;
   /** Stops listening and closes all connections, including streams. */
   readonly stop: () => Promise<void>;
 };
@@ -42,9 +47,9 @@ export function serveApi(options: ServeOptions): ApiServer {
   const { backend, socketPath, listen: tcp } = options;
   const app = createApi(backend, { ...options, allowAnyHost: tcp !== undefined && !isLoopback(tcp.host) });
   const listeners = new Map<string, Listener>();
-  const serveSocket = (path: string, transport: Transport): void => {
+  const serveSocket = (path: string, transport: Transport, allowAnyHost?: true): void => {
     const serve = (unix: string) =>
-      Bun.serve({ ...bunServeOptions(app, transport), unix } as Bun.Serve.Options<SocketHandlers>);
+      Bun.serve({ ...bunServeOptions(app, transport, allowAnyHost), unix } as Bun.Serve.Options<SocketHandlers>);
     if (!listeners.has(path)) listeners.set(path, listenOnSocket(path, serve));
   };
   if (socketPath !== undefined) serveSocket(socketPath, "socket");
@@ -60,6 +65,7 @@ export function serveApi(options: ServeOptions): ApiServer {
   return {
     port,
     listenForTokens: (path) => serveSocket(path, "tcp"),
+    listenForAnyHost: (path) => serveSocket(path, "tcp", true),
     stop: async () => void (await Promise.all([...listeners.values()].map((listener) => listener.stop()))),
   };
 }
@@ -97,10 +103,14 @@ function listen<Server>(address: string, start: () => Server): Server {
   }
 }
 
-function bunServeOptions(app: ApiApp, transport: Transport) {
+function bunServeOptions(app: ApiApp, transport: Transport, allowAnyHost?: true) {
   return {
     fetch: (request: Request, server: Bun.Server<SocketHandlers>) =>
-      app.fetch(request, { transport, upgrade: (raw, data) => server.upgrade(raw, { data }) }),
+      app.fetch(request, {
+        transport,
+        ...(allowAnyHost && { allowAnyHost }),
+        upgrade: (raw, data) => server.upgrade(raw, { data }),
+      }),
     websocket: webSocketHandler,
     // The application enforces its own limit on all bodies except archives, which it streams.
     maxRequestBodySize: Number.MAX_SAFE_INTEGER,

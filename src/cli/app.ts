@@ -29,6 +29,9 @@ import { ROLLOUT_COMMANDS } from "./rollout.ts";
 import { SECRET_COMMANDS } from "./secret.ts";
 import { SERVICE_COMMANDS, serviceScale } from "./service/commands.ts";
 import { deploy, STACK_COMMANDS } from "./stack/commands.ts";
+import { STANDBY_COMMANDS } from "./standby/commands.ts";
+import { standbyHost } from "./standby/host.ts";
+import { takeover } from "./standby/takeover.ts";
 import { status } from "./status.ts";
 import { backup } from "./system/backup.ts";
 import { completion } from "./system/completion.ts";
@@ -114,6 +117,7 @@ function rootRoutes() {
       dashboard,
       lookup,
       node: commandGroup("manage nodes: add, drain, remove", NODE_COMMANDS),
+      standby: commandGroup("keep a second coordinator that takes over: add, ls, switch, rm", STANDBY_COMMANDS),
       stack: commandGroup("manage stacks: the groups of services that Compose files define", STACK_COMMANDS),
       service: commandGroup("manage services: logs, scale, update, roll back", SERVICE_COMMANDS),
       rollout: commandGroup("control updates of services: pause, promote, abort", ROLLOUT_COMMANDS),
@@ -133,6 +137,8 @@ function rootRoutes() {
       export: exportStack,
       backup,
       restore,
+      takeover,
+      standbyHost,
       recoveryKey,
       events,
       version,
@@ -141,6 +147,7 @@ function rootRoutes() {
     docs: {
       brief: "run containers on a few Linux hosts",
       fullDescription: ROOT_DESCRIPTION,
+      hideRoute: { standbyHost: true },
     },
   });
 }

@@ -45,10 +45,14 @@ const CHANNEL_TEST_TIMEOUT_MS = 60_000;
 /** Timeout for requests that resolve image tags. The coordinator waits up to 10 s for slow nodes and registries. */
 const IMAGE_LOOKUP_TIMEOUT_MS = 30_000;
 
+/** The coordinator finishes copying an image's layers to its standby before it answers. */
+const LAYER_COPY_TIMEOUT_MS = 110_000;
+
 const TIMEOUT_MS_BY_ROUTE: ReadonlyMap<string, number> = new Map([
   ["PUT /v1/stacks/{name}", IMAGE_LOOKUP_TIMEOUT_MS],
   ["POST /v1/services/{ref}/update", IMAGE_LOOKUP_TIMEOUT_MS],
   ["POST /v1/services/{ref}/restart", IMAGE_LOOKUP_TIMEOUT_MS],
+  ["POST /v1/images", LAYER_COPY_TIMEOUT_MS],
   ["GET /v1/image-checks", IMAGE_LOOKUP_TIMEOUT_MS],
   ["GET /v1/volumes/{ref}/snapshots", SNAPSHOTS_TIMEOUT_MS],
   ["POST /v1/volumes/{ref}/snapshots/search", SNAPSHOTS_TIMEOUT_MS],
@@ -121,6 +125,10 @@ function hostMethods(transport: Transport) {
       const path = pathOf("/v1/nodes/{ref}", { ref, ...options });
       await runHostOperation(transport, { method: "DELETE", path, signal }, onProgress);
     },
+    addStandby: (body, onProgress) =>
+      runHostOperation(transport, { method: "POST", path: "/v1/standby", body }, onProgress),
+    removeStandby: (ref, onProgress) =>
+      runHostOperation(transport, { method: "DELETE", path: pathOf("/v1/standby/{ref}", { ref }) }, onProgress),
   } satisfies Partial<DavitClient>;
 }
 

@@ -2,6 +2,7 @@
 
 import type { ResponseOf, Api, RouteInput, JsonRoute } from "../contract/api.ts";
 import type { JoinProgress, JoinRequest, NodeUpgradeRequest, NodeView } from "../contract/nodes.ts";
+import type { StandbyRequest } from "../contract/standby.ts";
 import type { EventView, ProgressView } from "../contract/system.ts";
 import type { LogMessage, LogQuery } from "../contract/tasks.ts";
 import type { VolumeView } from "../contract/volumes.ts";
@@ -48,6 +49,9 @@ export interface DavitClient extends CallRoute {
     onProgress: (progress: JoinProgress) => void,
     signal?: AbortSignal,
   ): Promise<void>;
+  /** Resolves when the standby is installed. It is paired a little later. */
+  addStandby(request: StandbyRequest, onProgress: (progress: JoinProgress) => void): Promise<NodeView>;
+  removeStandby(ref: string, onProgress: (progress: JoinProgress) => void): Promise<NodeView>;
   /** Streams the data of a volume as a tar archive. Throws if the archive is truncated. */
   exportVolume(ref: string, query: { readonly node?: string }): AsyncIterable<Uint8Array>;
   /**

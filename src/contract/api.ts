@@ -16,6 +16,7 @@ import * as rollouts from "./rollouts.ts";
 import * as secrets from "./secrets.ts";
 import * as services from "./services.ts";
 import * as stacks from "./stacks.ts";
+import * as standby from "./standby.ts";
 import * as status from "./status.ts";
 import * as system from "./system.ts";
 import * as taskStreams from "./task-streams.ts";
@@ -28,6 +29,7 @@ const CONTRACT = {
   ...system,
   ...status,
   ...nodes,
+  ...standby,
   ...services,
   ...jobs,
   ...rollouts,

@@ -77,6 +77,7 @@ export type BackendInput = {
   readonly backup: Backend["backup"];
   readonly recovery: Backend["recovery"];
   readonly notifications: Backend["notifications"];
+  readonly standby: Backend["standby"];
   readonly usage: Backend["usage"];
   readonly controllers: Backend["controllers"];
   readonly dashboardStatusOf: Backend["dashboardStatusOf"];
@@ -122,6 +123,7 @@ export function createBackend(input: BackendInput): Backend {
     backup: input.backup,
     recovery: input.recovery,
     notifications: input.notifications,
+    standby: input.standby,
     usage: input.usage,
     controllers: input.controllers,
     dashboardStatusOf: input.dashboardStatusOf,
@@ -296,6 +298,7 @@ async function drainAndRemoveNode(
   const node = nodeOf(input, id);
   // Dry run: reject an impossible removal before the host is changed.
   removeNode(id)(queue.state, context());
+  input.standby.refuseRemovalOfMember(node);
   let removal: NodeRemoval = { isCleaned: false, deleted: new Set() };
   await queue.commit((state) => updateNode({ ref: id, patch: { availability: "drain" } })(state, context()));
   try {

@@ -2,6 +2,7 @@
 // The coordinator's code implements this interface.
 
 import type { BackupManifest } from "../core/model/backup.ts";
+import type { StandbySetUp } from "../core/pair/set-up.ts";
 
 export type RestoreRequest = {
   readonly dataDir: string;
@@ -12,6 +13,8 @@ export type RestoreRequest = {
   readonly backup?: UnpackedBackup;
   /** Allows replacing newer data, and taking over nodes from a running coordinator. */
   readonly force: boolean;
+  /** Makes a member of a pair continue alone with its present data. */
+  readonly isTakeover?: true;
 };
 
 /** `files` maps each file name to its contents. */
@@ -59,4 +62,9 @@ export interface Restorer {
    * newer, and with `already_exists` if it already contains this backup.
    */
   prepare(request: RestoreRequest): Promise<PreparedRestore>;
+  /**
+   * Makes a stopped coordinator's directory that of a new standby. Returns the folder with the previous data, if that
+   * is worth keeping. Rejects with `conflict` if the directory has another cluster's data.
+   */
+  prepareStandby(dataDir: string, setUp: StandbySetUp): Promise<string | undefined>;
 }

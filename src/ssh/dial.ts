@@ -7,7 +7,7 @@ import type { ClientChannel } from "ssh2";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { Connection } from "./connection.ts";
 import { Semaphore } from "./handshake-limits.ts";
-import { AGENT_BINARY, BULK_SOCKET, CONTROL_SOCKET } from "./paths.ts";
+import { AGENT_BINARY, BULK_SOCKET, CONTROL_SOCKET, MEMBER_SOCKET } from "./paths.ts";
 import { quoteArgv } from "./quote.ts";
 import { formatTarget } from "./target.ts";
 
@@ -15,6 +15,7 @@ import { formatTarget } from "./target.ts";
 const DIAL_NAMES: Readonly<Record<string, string>> = {
   [CONTROL_SOCKET]: "control",
   [BULK_SOCKET]: "http",
+  [MEMBER_SOCKET]: "member",
 };
 
 /**
@@ -95,6 +96,9 @@ function execDial(connection: Connection, name: string): Promise<ClientChannel> 
 
 function socketUnreachableError(connection: Connection, path: string, reason: string): DavitError {
   return new DavitError("ssh_failed", `cannot reach ${path} on ${formatTarget(connection.target)}: ${reason}`, {
-    hint: "check that the agent is running there (systemctl status davit-agent)",
+    hint:
+      path === MEMBER_SOCKET
+        ? "check that the coordinator is running there (systemctl status davit)"
+        : "check that the agent is running there (systemctl status davit-agent)",
   });
 }

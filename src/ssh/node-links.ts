@@ -21,7 +21,7 @@ import { dialSocket } from "./dial.ts";
 import { openFrameStream } from "./frame-stream.ts";
 import type { HandshakeLimits } from "./handshake-limits.ts";
 import { SshHostShell } from "./host-shell.ts";
-import { BULK_SOCKET, CONTROL_SOCKET, USER } from "./paths.ts";
+import { BULK_SOCKET, CONTROL_SOCKET, MEMBER_SOCKET, USER } from "./paths.ts";
 import { invariant } from "../core/model/invariant.ts";
 import { presentedFingerprint } from "./host-keys.ts";
 import { formatTarget, type SshTarget } from "./target.ts";
@@ -45,6 +45,9 @@ const DIAL_TIMEOUT_MS = 5_000;
 /** `address` combines the address, host key and jump hosts. If one of them changes, the connection is replaced. */
 type BulkConnection = { readonly address: string; readonly pendingConnection: Promise<Connection> };
 
+/** A stream to the other coordinator of a pair. `close` does not wait for the other side, which may be dead. */
+export type MemberStream = { readonly duplex: Duplex; readonly close: () => void };
+
 export type NodeLinksInput = {
   /** PEM text of the cluster's private key. */
   readonly privateKey: string;
@@ -57,6 +60,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   readonly #input: NodeLinksInput;
   readonly #bulkConnections = new Map<string, BulkConnection>();
   readonly #controlConnections = new Map<string, Connection>();
+  readonly #memberConnections = new Set<Connection>();
   /** The IDs of the nodes whose SSH login has timed out before. */
   readonly #slowNodeIds = new Set<string>();
   #isClosed = false;
@@ -86,6 +90,31 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   async bulkDial(target: NodeTarget): Promise<Duplex> {
     const connection = await this.#bulkConnection(target);
     return await this.#dial(connection, BULK_SOCKET, target);
+  }
+
+  /**
+   * Opens a stream to the coordinator on a node, on a dedicated connection, so that no other stream delays it. It is
+   * never tunnelled through another node.
+   */
+  async member(target: NodeTarget): Promise<MemberStream> {
+    const connection = await this.#connect(target, BULK_KEEP_ALIVE, undefined);
+    this.#memberConnections.add(connection);
+    void connection.closed.then(() => this.#memberConnections.delete(connection));
+    try {
+      const duplex = await this.#dial(connection, MEMBER_SOCKET, target);
+      duplex.on("error", () => connection.close()).once("close", () => connection.close());
+      return { duplex, close: () => connection.client.destroy() };
+    } catch (error) {
+      connection.close();
+      throw error;
+    }
+  }
+
+  /** Like `member`, but on the node's bulk connection, which saves a login. */
+  async memberBulk(target: NodeTarget): Promise<MemberStream> {
+    const duplex = await this.#dial(await this.#bulkConnection(target), MEMBER_SOCKET, target);
+    duplex.on("error", () => duplex.destroy());
+    return { duplex, close: () => void duplex.resume().destroy() };
   }
 
   /**
@@ -134,7 +163,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   /** Closes all connections and prevents new ones. */
   close(): void {
     this.#isClosed = true;
-    for (const connection of this.#controlConnections.values()) connection.close();
+    for (const connection of [...this.#controlConnections.values(), ...this.#memberConnections]) connection.close();
     for (const id of this.#bulkConnections.keys()) this.#closeBulk(id);
   }
 
@@ -222,6 +251,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
 
   async #dial(connection: Connection, path: string, target: NodeTarget): Promise<Duplex> {
     const pendingStream = dialSocket(connection, path);
+    const action = `cannot reach the ${path === MEMBER_SOCKET ? "coordinator on" : "agent of"} ${target.name}`;
     let timer: ReturnType<typeof setTimeout> | undefined;
     const timeout = new Promise<never>((_, reject) => {
       timer = setTimeout(() => {
@@ -229,12 +259,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
           (lateStream) => lateStream.destroy(),
           () => undefined,
         );
-        reject(
-          new DavitError(
-            "ssh_failed",
-            `cannot reach the agent of ${target.name}: no answer within ${DIAL_TIMEOUT_MS / 1000} s`,
-          ),
-        );
+        reject(new DavitError("ssh_failed", `${action}: no answer within ${DIAL_TIMEOUT_MS / 1000} s`));
       }, DIAL_TIMEOUT_MS);
     });
     try {
@@ -242,7 +267,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     } catch (error) {
       throw error instanceof DavitError
         ? error
-        : new DavitError("ssh_failed", `cannot reach the agent of ${target.name}: ${reasonOf(error)}`, {
+        : new DavitError("ssh_failed", `${action}: ${reasonOf(error)}`, {
             cause: error,
           });
     } finally {

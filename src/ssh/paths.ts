@@ -25,6 +25,8 @@ export const PRIORITY_FILE = "10-davit-priority.conf";
 export const CONTROL_SOCKET = "/run/davit/control.sock";
 /** The agent's HTTP socket for large transfers, such as logs, images and volume data. */
 export const BULK_SOCKET = "/run/davit/agent.sock";
+/** The socket on which the primary coordinator and its standby serve each other. It exists only on their machines. */
+export const MEMBER_SOCKET = `${RUNTIME_DIR}-member.sock`;
 
 /** The data directory of a coordinator that `davit install` set up. */
 export const INSTALLED_DATA_DIR = "/var/lib/davit-coordinator";

@@ -36,6 +36,7 @@ const REFS: Readonly<Record<string, string>> = {
   "image-uploads": `sha256:${"0".repeat(64)}?size=1`,
   services: "shop_web",
   stacks: "shop",
+  standby: "n1",
   tokens: "ci",
   volumes: "data",
 };
@@ -49,6 +50,7 @@ const BODIES: Readonly<Record<string, unknown>> = {
   deployStack: SHOP,
   addOneOffTemplate: SHOP,
   addNotificationChannel: { kind: "ntfy", address: "https://ntfy.example.org/ops" },
+  addStandby: { node: "n1" },
   forgetVolume: {},
   moveVolume: { node: "n1" },
   joinNode: {

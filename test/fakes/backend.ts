@@ -15,6 +15,8 @@ import type { CommitQueue } from "../../src/coordinator/commit-queue.ts";
 import { StorageController } from "../../src/coordinator/storage-controller.ts";
 import { AuditLogController } from "../../src/coordinator/audit-log-controller.ts";
 import { NotificationController } from "../../src/coordinator/notifications/notification-controller.ts";
+import { createStandbyOperations } from "../../src/coordinator/pair/hosts/operations.ts";
+import { FakePair } from "./fake-pair.ts";
 import { createSender } from "../../src/coordinator/notifications/sender.ts";
 import type { PeerMeasurement } from "../../src/core/mesh/evaluate-peer.ts";
 import { clusterOf } from "../../src/core/facts/nodes.ts";
@@ -284,6 +286,7 @@ export type TestBackend = FakeCluster &
     /** The space that `storageController` measures once it is started. */
     readonly disk: { freeBytes: number; totalBytes: number };
     readonly storageController: StorageController;
+    readonly pair: FakePair;
   };
 
 /** Creates a coordinator without nodes that has just started for the first time. */
@@ -325,13 +328,15 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
     canCommit: () => true,
     send: createSender((sealed) => unseal(secretKey, sealed), createSystemClock()),
   });
-  const backend = createBackend({
+  const pair = new FakePair(() => queue.state);
+  const backend: Backend = createBackend({
     ...around.hosts,
     queue,
     store,
     coordinator,
     usage,
     notifications,
+    standby: createStandbyOperations({ ...pair.ports, secretKey, clock, world: () => backend.world() }),
     epoch: epoch.epoch,
     clock,
     random,
@@ -355,7 +360,7 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
       await usage.recordMinute();
     }
   };
-  return Object.assign(around, backend, { recordUsage, disk, storageController });
+  return Object.assign(around, backend, { recordUsage, disk, storageController, pair });
 }
 
 /** A scheduler that makes disk operations complete without delay. */

@@ -270,6 +270,17 @@ export class Lab {
     }
   }
 
+  isOn(host: string): boolean {
+    return this.#initPid(host) !== undefined;
+  }
+
+  /** Returns the path of a host's root folder as seen from this machine. It is valid until the host is powered off. */
+  rootOf(host: string): string {
+    const pid = this.#initPid(host);
+    if (pid === undefined) throw new Error(`${host} is off: its files cannot be reached`);
+    return `/proc/${pid}/root`;
+  }
+
   /** Returns the command prefix that runs a program of this machine in a host's network namespace. */
   networkOf(host: string): readonly ["nsenter", ...string[]] {
     const pid = this.#initPid(host);

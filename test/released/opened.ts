@@ -12,6 +12,8 @@ import { createClient } from "../../src/client/client.ts";
 import type { DavitClient } from "../../src/client/types.ts";
 import { assembleCoordinator, initializeState } from "../../src/coordinator/assemble.ts";
 import { createBackend } from "../../src/coordinator/backend.ts";
+import { createStandbyOperations } from "../../src/coordinator/pair/hosts/operations.ts";
+import { FakePair } from "../fakes/fake-pair.ts";
 import { createBackups } from "../../src/coordinator/state-backups/backups.ts";
 import { createJitter } from "../../src/coordinator/certificates/create-controller.ts";
 import { signerFactory } from "../../src/coordinator/keys/start-up.ts";
@@ -89,6 +91,12 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
     blobs: new BlobStore(join(dataDir, "images")),
     ...ports,
     notifications: { channels: () => [], messages: () => [], test: () => Promise.resolve(undefined) },
+    standby: createStandbyOperations({
+      ...new FakePair(() => queue.state).ports,
+      secretKey,
+      clock,
+      world: () => coordinator.worldOf(queue.state),
+    }),
     auditLog: refusals,
     backup: createBackups({ snapshot, secretKey, queue, chain, clock }),
     recovery: () => ({ key: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE", copies: [{ node: "n1" }] }),

@@ -104,6 +104,7 @@ export async function runAgent(argv: readonly string[]): Promise<number> {
       case "dial":
         if (argv[1] === "control") return await dial(`${paths.runtimeDir}/control.sock`);
         if (argv[1] === "http") return await dial(`${paths.runtimeDir}/agent.sock`);
+        if (argv[1] === "member") return await dial(`${paths.runtimeDir}-member.sock`);
         break;
       case "network-remove":
         return await removeNetwork(
@@ -111,7 +112,7 @@ export async function runAgent(argv: readonly string[]): Promise<number> {
         );
     }
     throw new DavitError("invalid_input", `unknown arguments for davit agent: "${argv.join(" ")}"`, {
-      hint: "davit agent | davit agent keygen | davit agent dial control|http | davit agent network-remove",
+      hint: "davit agent | davit agent keygen | davit agent dial control|http|member | davit agent network-remove",
     });
   } catch (error) {
     const hint = error instanceof DavitError && error.hint !== undefined ? `\n  hint: ${error.hint}` : "";

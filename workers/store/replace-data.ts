@@ -7,8 +7,8 @@ import { join } from "node:path";
 import { lockFile } from "./file-lock.ts";
 import { syncPath } from "./private-files.ts";
 
-/** Matches the database, its log, the pre-migration databases and the key. */
-const DATA_FILE_PATTERN = /^(davit\.db|secret\.key)/;
+/** Matches the database, its log, the pre-migration databases, the key, and the file of a pair's member. */
+const DATA_FILE_PATTERN = /^(davit\.db|secret\.key|member\.json)/;
 
 /**
  * `newFilesFolder` and `oldFilesFolder` are inside the data directory. Returns whether any old files were saved. Throws

@@ -1,12 +1,12 @@
 // Defines `davit restore`, which restores the coordinator from a backup, on the same or another machine. It lists the
 // running tasks that are not in the backup, and asks once for confirmation.
 
-import { existsSync, readFileSync } from "node:fs";
-import { homedir, networkInterfaces } from "node:os";
+import { readFileSync } from "node:fs";
+import { homedir } from "node:os";
 import { join, resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
-import type { RestorePreview, UnpackedBackup } from "../../ports/restorer.ts";
+import type { RestorePreview, RestoreRequest, UnpackedBackup } from "../../ports/restorer.ts";
 import { connectTo, withSshHint } from "../connect.ts";
 import { type CliContext, askConfirmation, printInfo, printResult } from "../context.ts";
 import { renderTable } from "../render/table.ts";
@@ -17,6 +17,7 @@ import {
   isServiceActive,
   startService,
   systemctl,
+  thisMachine,
   waitUntilReady,
   writeFileIfChanged,
 } from "./service.ts";
@@ -142,9 +143,9 @@ async function dismissWarnings(context: CliContext, { from, dataDir, force }: Fl
 }
 
 /** Shows a preview, asks for confirmation and restores the data. Returns false if the user declines. */
-async function restoreData(
+export async function restoreData(
   context: CliContext,
-  request: { readonly dataDir: string; readonly force: boolean; readonly backup?: UnpackedBackup },
+  request: RestoreRequest,
   skipConfirmation: boolean,
 ): Promise<boolean> {
   const preparedRestore = await (await context.restorer()).prepare(request);
@@ -267,12 +268,7 @@ function restoreServiceOptions(
   { flags: currentFlags }: InstalledService,
   { manifest }: UnpackedBackup,
 ): void {
-  const localAddresses = Object.values(networkInterfaces()).flatMap((entries = []) =>
-    entries.map(({ address }) => address),
-  );
-  const addresses = new Set(["0.0.0.0", "[::]", ...localAddresses]);
-  const machine = { hasAddress: (address: string) => addresses.has(address), hasFile: existsSync };
-  const { flags, skipped: skippedFlags } = restoredOptions(currentFlags, manifest.options ?? {}, machine);
+  const { flags, skipped: skippedFlags } = restoredOptions(currentFlags, manifest.options ?? {}, thisMachine());
   writeFileIfChanged(context, OPTIONS_FILE, renderOptions(flags));
   if (Object.keys(skippedFlags).length > 0)
     printInfo(

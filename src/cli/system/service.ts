@@ -3,13 +3,14 @@
 
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { networkInterfaces } from "node:os";
 import { dirname } from "node:path";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { connectTo } from "../connect.ts";
 import { type CliContext, printResult } from "../context.ts";
 import { poll } from "../poll.ts";
 import { renameDurably, syncPath } from "./durable-rename.ts";
-import { DATA_DIR, OPTIONS_FILE, readOptions, UNIT_NAME, type UpFlags } from "./unit.ts";
+import { DATA_DIR, type Machine, OPTIONS_FILE, readOptions, UNIT_NAME, type UpFlags } from "./unit.ts";
 
 export const UNIT_PATH = `/etc/systemd/system/${UNIT_NAME}`;
 const ENABLED_UNITS_DIR = "/etc/systemd/system/multi-user.target.wants";
@@ -104,6 +105,14 @@ export async function waitUntilReady(context: CliContext, dataDir: string): Prom
       hint: "see its log: journalctl -u davit",
       cause: failure.error,
     });
+}
+
+export function thisMachine(): Machine {
+  const localAddresses = Object.values(networkInterfaces()).flatMap((entries = []) =>
+    entries.map(({ address }) => address),
+  );
+  const addresses = new Set(["0.0.0.0", "[::]", ...localAddresses]);
+  return { hasAddress: (address) => addresses.has(address), hasFile: existsSync };
 }
 
 /** Returns "" if the file does not exist. */

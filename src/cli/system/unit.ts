@@ -115,6 +115,32 @@ export function restoredOptions(
   };
 }
 
+/** Options that describe one machine, so that a standby keeps its own. */
+const LOCAL_OPTIONS: readonly string[] = ["--data-dir", "--listen", "--log-level"];
+
+/**
+ * Returns the options for a standby, and notes for the user. Throws if a file that the primary's options name is
+ * missing here, because the standby could not renew certificates.
+ */
+export function standbyOptions(
+  currentFlags: UpFlags,
+  primaryFlags: UpFlags,
+  machine: Machine,
+): { readonly flags: UpFlags; readonly notes: readonly string[] } {
+  const ownFlags = Object.fromEntries(Object.entries(currentFlags).filter(([flag]) => LOCAL_OPTIONS.includes(flag)));
+  const { flags, skipped } = restoredOptions(ownFlags, primaryFlags, machine);
+  const missing = Object.entries(skipped).find(([flag]) => FILE_OPTIONS.includes(flag));
+  if (missing !== undefined)
+    throw new DavitError("not_found", `the primary runs with ${missing.join(" ")}, but that file is missing here`, {
+      hint: "copy the file to the same path on the standby's machine, then run the command again",
+    });
+  const notes = Object.entries(skipped).map(
+    (option) =>
+      `skipped ${option.join(" ")}, because this machine lacks that address. Set one there with davit install`,
+  );
+  return { flags, notes };
+}
+
 /** Converts the options to command line arguments. */
 export function flagsToArgs(flags: UpFlags): readonly string[] {
   return Object.entries(flags)

@@ -196,6 +196,7 @@ async function downgradeCluster(
     throw new DavitError("conflict", `cannot return to the previous version: ${facts.binary}.previous does not run`, {
       hint: "nothing was changed. Put the binary of the previous release at that path, then run the same command again",
     });
+  await refuseDowngradeOfPair(context);
   const formats = facts.previousFormats;
   const nodes = await listNodesIfReachable(context, facts);
   await checkServicesSupported(context, nodes, formats.protocol);
@@ -215,6 +216,15 @@ async function downgradeCluster(
   await downgradeCoordinator(host.shell, facts, formats.schema);
   await waitForReconnect(context, nodes);
   printResult(context, "the previous version is running again");
+}
+
+/** A coordinator that does not answer is checked later, because a member's database cannot be converted. */
+async function refuseDowngradeOfPair(context: CliContext): Promise<void> {
+  const view = await (await context.client())("GET /v1/standby").catch(() => undefined);
+  if (view === undefined || view.state === "none") return;
+  throw new DavitError("conflict", "cannot return to the previous version: the coordinator has a standby", {
+    hint: `nothing was changed. Run davit standby rm ${view.standby ?? "NODE"} first`,
+  });
 }
 
 /**

@@ -24,10 +24,17 @@ export function createCertificateController(input: {
   readonly hasher: Hasher;
   readonly coordinator: Coordinator;
   readonly secretKey: Uint8Array;
+  /** Returns false once a standby may have replaced this coordinator, which must then order nothing. */
+  readonly isActing: () => boolean;
 }): CertificateController {
-  const { options, context, hasher, coordinator, secretKey } = input;
+  const { options, context, hasher, coordinator, secretKey, isActing } = input;
+  const issuer = acmeIssuer(options, context.clock);
+  const issue: CertificateIssuer["issue"] = (request) =>
+    isActing()
+      ? issuer.issue(request)
+      : Promise.reject(new DavitError("unavailable", "this coordinator is no longer the primary"));
   return new CertificateController(context, {
-    issuer: acmeIssuer(options, context.clock),
+    issuer: { ...issuer, issue },
     factory: CERTIFICATE_FACTORY,
     dnsHook: options.acme.dnsHook === undefined ? undefined : createDnsHook(options.acme.dnsHook),
     seal: (text) => seal(secretKey, text),

@@ -17,6 +17,7 @@ import {
 import { dirname, join } from "node:path";
 import { SEAL_KEY_BYTES } from "../../auth/seal.ts";
 import { DavitError } from "../../core/model/errors.ts";
+import { MEMBER_FILE } from "../../core/pair/row.ts";
 import type { Random } from "../../ports/random.ts";
 
 const KEY_FILE = "secret.key";
@@ -29,7 +30,8 @@ const DATABASE_FILE = "davit.db";
  */
 export function checkDataDir(dataDir: string): void {
   const [keyPath, databasePath] = [join(dataDir, KEY_FILE), join(dataDir, DATABASE_FILE)];
-  if (existsSync(keyPath) && !existsSync(databasePath))
+  // A new standby has the key, and gets the database from its primary.
+  if (existsSync(keyPath) && !existsSync(databasePath) && !existsSync(join(dataDir, MEMBER_FILE)))
     throw missingFileError(databasePath, `${keyPath} exists, but ${DATABASE_FILE} is missing`);
 }
 

@@ -19,12 +19,15 @@ import { overwriteError } from "../../core/restore/overwrite-check.ts";
 import { recordMissing } from "../../core/restore/record-missing.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Hasher } from "../../ports/hasher.ts";
+import type { MemberStore } from "../../ports/pair.ts";
 import type { Random } from "../../ports/random.ts";
 import type { PreparedRestore, Restorer, RestoreRequest, UnpackedBackup } from "../../ports/restorer.ts";
-import type { LoadedState, Store } from "../../ports/store.ts";
+import type { LoadedState } from "../../ports/store.ts";
 import { signerFactory } from "../keys/start-up.ts";
 import { loadSecretKey, writePrivate } from "../keys/secret-key.ts";
 import { createTrust, signersOf } from "../keys/trust.ts";
+import { prepareStandbyData } from "../pair/hosts/standby-data.ts";
+import { prepareRowChange } from "../pair/hosts/restored-row.ts";
 import { queryNodes, type NodeQueryResult, type NodeQueryInput } from "./query-nodes.ts";
 import { previewOf } from "./preview.ts";
 
@@ -49,7 +52,7 @@ export type DataFiles = {
    * nodes have accepted. An epoch identifies one start of a coordinator.
    */
   readonly open: (dataDir: string) => Promise<{
-    readonly store: Store;
+    readonly store: MemberStore;
     readonly adoptEpochs: (epochs: EpochChain) => Promise<number>;
   }>;
   readonly replace: (dataDir: string, from: string, keepIn: string) => Promise<boolean>;
@@ -71,6 +74,12 @@ export function createRestorer(input: RestorerInput): Restorer {
   return {
     decryptStateBackup: (encrypted, key) => decryptStateBackup(key, encrypted),
     prepare: (request) => prepare(input, request),
+    prepareStandby: (dataDir, setUp) =>
+      prepareStandbyData(dataDir, setUp, {
+        load: async () => (await loadExistingState(input, dataDir, false))?.state,
+        stagingDir: join(dataDir, STAGING_DIR),
+        replace: () => replaceData(input, dataDir),
+      }),
   };
 }
 
@@ -92,11 +101,13 @@ async function prepare(input: RestorerInput, request: RestoreRequest): Promise<P
       if (loaded.state.cluster.size === 0) throw noDataError(dataDir);
       if (existingState !== undefined && backup !== undefined && !force)
         checkReplaceable(dataDir, existingState, loaded, backup);
+      const changeRow = await prepareRowChange(opened.store, request);
       const results = await queryAllNodes(input, directory, loaded, force);
       const adoption = adoptionOf(input, loaded.state, results, backup);
       return {
         preview: previewOf(loaded, results, adoption),
         finish: async () => {
+          await changeRow();
           await save(input, opened, adoption, results, backup);
           return backup === undefined ? undefined : await replaceData(input, dataDir);
         },

@@ -36,7 +36,7 @@ export function overwriteError(dataDir: string, existing: ClusterData, backup: C
   });
 }
 
-function isEmptyCluster({ cluster, node, service, volume }: State): boolean {
+export function isEmptyCluster({ cluster, node, service, volume }: State): boolean {
   return cluster.size === 0 || (node.size === 0 && service.size === 0 && volume.size === 0);
 }
 

@@ -22,6 +22,7 @@ request_removal() {
 case ${SSH_ORIGINAL_COMMAND:-} in
   "$AGENT_BINARY agent dial control") exec "$AGENT_BINARY" agent dial control ;;
   "$AGENT_BINARY agent dial http") exec "$AGENT_BINARY" agent dial http ;;
+  "$AGENT_BINARY agent dial member") exec "$AGENT_BINARY" agent dial member ;;
   "davit remove keep-volumes") request_removal keep-volumes ;;
   "davit remove with-volumes") request_removal with-volumes ;;
   *)

@@ -1,0 +1,22 @@
+// Defines what the API needs from the coordinator to show and change its standby.
+
+import type { JoinProgress } from "../contract/nodes.ts";
+import type { StandbyView } from "../contract/standby.ts";
+import type { ImageBlob } from "../core/model/image.ts";
+import type { Node } from "../core/model/records.ts";
+
+export interface StandbyBackend {
+  view(): StandbyView;
+  /** Resolves when the standby's service runs. The copy of the data follows. Repeating it repairs the installation. */
+  add(node: Node, witness: Node | undefined, report: (progress: JoinProgress) => void): Promise<void>;
+  /** Ends the pair, then deletes the data on the node if it answers. */
+  remove(node: Node, report: (progress: JoinProgress) => void): Promise<void>;
+  /** Throws unless the standby could take over now. */
+  checkSwitch(): void;
+  /** Hands over to the standby a moment later, so that the caller can still answer its request. */
+  switchSoon(): void;
+  /** Sends layers to the standby ahead of the commit that names them, which would otherwise wait. Never rejects. */
+  copyLayers(blobs: readonly ImageBlob[]): Promise<void>;
+  /** Throws `in_use` if the node has the primary or the standby. */
+  refuseRemovalOfMember(node: Node): void;
+}

@@ -1,0 +1,37 @@
+// Handles the API endpoints for the standby coordinator.
+
+import type * as contract from "../contract/standby.ts";
+import { type Handlers, writeAuditEntry } from "./bind.ts";
+import type { ApiDependencies } from "./dependencies.ts";
+import { findNode, progressStream, toView } from "./nodes.ts";
+
+export function standbyHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  const { backend } = deps;
+  return {
+    "GET /v1/standby": () => backend.standby.view(),
+    "POST /v1/standby": ({ body, actor }) => {
+      const node = findNode(deps, body.node);
+      const witness = body.witness === undefined ? undefined : findNode(deps, body.witness);
+      return progressStream(deps, actor, async (report) => {
+        await backend.standby.add(node, witness, report);
+        await writeAuditEntry(deps, actor, "standby.add", node.name, "installed a standby, which has all keys");
+        return { node: toView(deps, node) };
+      });
+    },
+    "POST /v1/standby/switch": async ({ actor }) => {
+      backend.standby.checkSwitch();
+      const view = backend.standby.view();
+      await writeAuditEntry(deps, actor, "standby.switch", view.standby ?? "", "asked the standby to take over");
+      backend.standby.switchSoon();
+      return view;
+    },
+    "DELETE /v1/standby/{ref}": ({ params, actor }) => {
+      const node = findNode(deps, params.ref);
+      return progressStream(deps, actor, async (report) => {
+        await backend.standby.remove(node, report);
+        await writeAuditEntry(deps, actor, "standby.remove", node.name, "removed the standby");
+        return { node: toView(deps, node) };
+      });
+    },
+  };
+}

@@ -1,0 +1,76 @@
+// Defines `davit takeover`, the last resort when a member of a pair waits: this machine continues alone, without the
+// witness's vote. It is a restore on the present data, so it asks the nodes what they run.
+
+import { join } from "node:path";
+import { buildCommand } from "@stricli/core";
+import type { StandbyView } from "../../contract/standby.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import { connectTo } from "../connect.ts";
+import { askConfirmation, type CliContext, printInfo, printResult } from "../context.ts";
+import { restoreData } from "../system/restore.ts";
+import { findService, isServiceActive, startService, systemctl, waitUntilReady } from "../system/service.ts";
+import { UNIT_NAME } from "../system/unit.ts";
+
+type Flags = { readonly force: boolean; readonly yes: boolean };
+
+export const takeover = buildCommand<Flags, [], CliContext>({
+  docs: {
+    brief: "make this member of a pair the primary, when the other is off and no witness can decide (as root)",
+    fullDescription:
+      "Makes the coordinator on this machine continue alone. Run it on the machine that is left, when davit standby ls there tells you to. You vouch that the other coordinator's machine is off. davit says what may be lost and asks once. It refuses while a coordinator is connected to a node. Containers keep running. When the other machine returns, it becomes the standby, and keeps its old database in a folder.",
+  },
+  parameters: {
+    flags: {
+      force: { kind: "boolean", brief: "take over even if the other coordinator is running", default: false },
+      yes: { kind: "boolean", brief: "do not ask for confirmation", default: false },
+    },
+    aliases: { y: "yes" },
+  },
+  func: runTakeover,
+});
+
+async function runTakeover(this: CliContext, { force, yes }: Flags): Promise<void> {
+  const dataDir = findService()?.dataDir;
+  if (dataDir === undefined)
+    throw new DavitError("not_found", "cannot take over: davit.service is not installed here, or you are not root", {
+      hint: "run sudo davit takeover on the machine of the primary or of the standby",
+    });
+  const client = await connectTo({ kind: "socket", path: join(dataDir, "davit.sock") }, this.env);
+  const view = await client("GET /v1/standby").catch(() => undefined);
+  checkTakeover(view, force);
+  printInfo(this, describeRisk(view));
+  if (!yes && !(await askConfirmation(this, "Take over?", "run the command again with --yes")))
+    return printInfo(this, "nothing was changed");
+  const wasActive = isServiceActive();
+  if (wasActive) systemctl("stop", UNIT_NAME);
+  let hasTakenOver = false;
+  try {
+    hasTakenOver = await restoreData(this, { dataDir, force, isTakeover: true }, true);
+  } finally {
+    if (wasActive || hasTakenOver) startService();
+  }
+  await waitUntilReady(this, dataDir);
+  printResult(this, "this machine has the primary now; davit standby ls shows the rest");
+}
+
+/** `view` is undefined if the coordinator on this machine does not answer. */
+export function checkTakeover(view: StandbyView | undefined, force: boolean): void {
+  if (view === undefined || view.state === "waiting") return;
+  if (view.state === "none")
+    throw new DavitError("conflict", "cannot take over: this coordinator has no standby, and is running");
+  if (force) return;
+  throw new DavitError("conflict", `cannot take over: the primary on ${view.primary} is running`, {
+    hint: "to exchange the roles, run davit standby switch",
+  });
+}
+
+export function describeRisk(view: StandbyView | undefined): string {
+  const other = (view?.answeredBy === view?.primary ? view?.standby : view?.primary) ?? "the other coordinator";
+  const isComplete = view?.problem?.kind === "vote_on_primary" || view?.problem?.kind === "vote_unreachable";
+  return [
+    isComplete
+      ? `This machine has every change up to its last contact with ${other}. Nothing is lost, unless ${other} has worked alone since then.`
+      : `${other} may have worked alone. The changes that it accepted in that time are lost.`,
+    `Go on only if ${other} is off. Otherwise there are two coordinators until they reach each other, and a task that must never run twice may run twice.`,
+  ].join("\n");
+}

@@ -1,0 +1,70 @@
+// Defines the API schemas and endpoints for the standby coordinator, which has a copy of all data and takes over when
+// the primary coordinator fails. docs/standby.md explains the roles.
+
+import { z } from "@hono/zod-openapi";
+import { endpoint } from "./endpoint.ts";
+import type { Infer } from "./infer.ts";
+import { integer, optional, text } from "./response-fields.ts";
+
+const standbySchema = z
+  .object({
+    /**
+     * `none`: there is no standby. `protected`: any one machine may fail. `unprotected`: a primary acts, but its loss
+     * would need a person. `waiting`: the member that answers knows no acting primary.
+     */
+    state: z.enum(["none", "protected", "unprotected", "waiting"]),
+    /** True if each acknowledged change is on both disks. */
+    isPaired: z.boolean(),
+    /** The names of the nodes, as far as the member that answers knows their roles. */
+    primary: optional(text),
+    standby: optional(text),
+    witness: optional(text),
+    /** The member that answers: the primary, unless the state is `waiting`. */
+    answeredBy: optional(text),
+    /** Rises each time that a member continues without the other. */
+    term: optional(integer),
+    /** Why the state is `unprotected` or `waiting`. `kind` is a stable word, such as `no_witness` or `copying`. */
+    problem: optional(z.object({ kind: text, message: text, command: optional(text) })),
+    /** The nodes that the primary reaches over SSH, but the standby does not. */
+    unreachedByStandby: z.array(text),
+  })
+  .openapi("Standby");
+export type StandbyView = Infer<typeof standbySchema>;
+
+const nodeRef = z.string().min(1).max(255);
+
+const standbyRequestSchema = z
+  .strictObject({
+    /** The name or ID of the node that gets the standby, and with it all keys of the cluster. */
+    node: nodeRef,
+    /** The node that breaks ties. Default: davit chooses one. */
+    witness: optional(nodeRef),
+  })
+  .openapi("StandbyRequest");
+export type StandbyRequest = Infer<typeof standbyRequestSchema>;
+
+export const getStandby = endpoint("GET /v1/standby", {
+  summary:
+    "The roles of primary, standby and witness, and whether the cluster is protected. Without a primary, only a member's own socket answers",
+  access: "read",
+  answer: standbySchema,
+});
+
+export const addStandby = endpoint("POST /v1/standby", {
+  summary: "Installs a standby coordinator on a node, which then copies the data. Events as in joinNode",
+  access: "admin",
+  body: standbyRequestSchema,
+  sends: "events",
+});
+
+export const switchStandby = endpoint("POST /v1/standby/switch", {
+  summary: "Makes the standby the primary. Answers with the roles before the switch, which follows at once",
+  access: "admin",
+  answer: standbySchema,
+});
+
+export const removeStandby = endpoint("DELETE /v1/standby/{ref}", {
+  summary: "Removes the standby coordinator and its data from a node, which stays a node. Events as in joinNode",
+  access: "admin",
+  sends: "events",
+});

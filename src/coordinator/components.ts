@@ -1,0 +1,262 @@
+// Puts the coordinator of `davit up` together: loads its state, and creates its controllers, the operations on hosts and
+// the API's backend. main.ts passes the real adapters, and starts and stops what is created here.
+
+import { hostname } from "node:os";
+import type { Backend } from "../api/backend.ts";
+import { clusterViews } from "../api/status.ts";
+import { seal, unseal } from "../auth/seal.ts";
+import { createSecretSealer } from "../auth/secret-values.ts";
+import { createVerifier } from "../auth/verifier.ts";
+import type { ClusterProblem } from "../contract/status.ts";
+import { clusterOf } from "../core/facts/nodes.ts";
+import { DavitError } from "../core/model/errors.ts";
+import { type Change, type Cluster, DEFAULT_MESH_PORT } from "../core/model/records.ts";
+import type { State } from "../core/model/world.ts";
+import { findProblems } from "../core/problems/find-problems.ts";
+import type { BlobStore } from "../images/blob-store.ts";
+import type { Log } from "../ports/log.ts";
+import type { Store } from "../ports/store.ts";
+import { assembleCoordinator, initializeState } from "./assemble.ts";
+import { type BackendInput, createBackend } from "./backend.ts";
+import { type BackupInput, createBackups } from "./state-backups/backups.ts";
+import { createCertificateController, createJitter } from "./certificates/create-controller.ts";
+import type { ControllerContext } from "./controllers/controller.ts";
+import { ControllerRunner } from "./controllers/runner.ts";
+import type { LazyDashboardServer } from "./dashboard/lazy-server.ts";
+import { DashboardTunnelController } from "./dashboard/tunnel-controller.ts";
+import { initialRecords, signerFactory, newIssuerKey } from "./keys/start-up.ts";
+import { ensureRecoveryKey } from "./keys/recovery-key.ts";
+import { finalizeSecretKey, loadSecretKey } from "./keys/secret-key.ts";
+import { createAgentBinaries } from "./nodes/agent-binary.ts";
+import { createHostOperations, openSshConnections } from "./host-operations.ts";
+import { NotificationController } from "./notifications/notification-controller.ts";
+import { createSender } from "./notifications/sender.ts";
+import { type UpOptions } from "./options.ts";
+import { createRecovery } from "./state-backups/recovery.ts";
+import { AuditLogController } from "./audit-log-controller.ts";
+import { ProblemLogController } from "./problem-log-controller.ts";
+import { StorageController } from "./storage-controller.ts";
+import { createHistoryFile } from "./usage/history-file.ts";
+import { UsageController } from "./usage/usage-controller.ts";
+import type { NextRunTime } from "../core/model/job.ts";
+import type { Clock } from "../ports/clock.ts";
+import type { Hasher } from "../ports/hasher.ts";
+import type { Random } from "../ports/random.ts";
+import { THIS_MACHINE } from "./pair/hosts/machine.ts";
+import type { MemberHost } from "./pair/hosts/member-host.ts";
+import { type HostNetwork } from "./pair/hosts/network.ts";
+import { createStandbyOperations, type StandbyOperationsInput } from "./pair/hosts/operations.ts";
+import type { Member } from "./pair/member.ts";
+
+export type Adapters = {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly hasher: Hasher;
+  readonly nextRunTime: NextRunTime;
+  readonly log: Log;
+};
+
+/** Loads the state, begins an epoch, and creates the cluster at the first start. */
+export async function loadState(
+  store: Store,
+  options: UpOptions,
+  adapters: Adapters,
+  fatal: (error: DavitError) => void,
+) {
+  const { dataDir, addressPool, encryption, meshPort } = options;
+  const loaded = await store.load();
+  const secretKey = loadSecretKey(dataDir, adapters.random, loaded.state.cluster.size > 0);
+  const networkSettings = {
+    addressPool,
+    ...(encryption === undefined ? {} : { encryption }),
+    ...(meshPort === undefined ? {} : { meshPort }),
+  };
+  const createInitialRecords = (state: State): Promise<readonly Change[]> =>
+    initialRecords(state, { ...adapters, secretKey, ...networkSettings });
+  const initialized = await initializeState({
+    store,
+    loaded,
+    ...adapters,
+    initialRecords: createInitialRecords,
+    fatal,
+  });
+  finalizeSecretKey(dataDir);
+  checkImmutableOptions(clusterOf(initialized.queue.state), options);
+  const recoveryKey = await ensureRecoveryKey({
+    store,
+    settings: loaded.settings,
+    epoch: initialized.epoch.epoch,
+    secretKey,
+    random: adapters.random,
+  });
+  return { secretKey, recoveryKey, settings: loaded.settings, ...initialized };
+}
+
+/** Throws if an option differs from a setting that cannot change after the first start. */
+function checkImmutableOptions(cluster: Cluster, options: UpOptions): void {
+  const settings = [
+    ["address pool", "--address-pool", cluster.addressPool, options.isPoolGiven ? options.addressPool : undefined],
+    ["encryption between nodes", "--encryption", cluster.encryption ?? "wireguard", options.encryption],
+    ["mesh port", "--mesh-port", cluster.meshPort ?? DEFAULT_MESH_PORT, options.meshPort],
+  ] as const;
+  for (const [label, flag, current, requested] of settings) {
+    if (requested === undefined || requested === current) continue;
+    throw new DavitError(
+      "invalid_input",
+      `cannot change the ${label} of this cluster from ${current} to ${requested}`,
+      {
+        hint: `leave out ${flag}`,
+      },
+    );
+  }
+}
+
+type AssembleInput = Awaited<ReturnType<typeof loadState>> & {
+  readonly store: Store;
+  readonly snapshot: BackupInput["snapshot"];
+  readonly blobs: BlobStore;
+  readonly measureDisk: ConstructorParameters<typeof StorageController>[1]["measureDisk"];
+  readonly pair: { readonly member: Member; readonly host: MemberHost; readonly network: HostNetwork };
+  readonly options: UpOptions;
+  readonly adapters: Adapters;
+  readonly fatal: (error: DavitError) => void;
+  readonly dashboard: LazyDashboardServer;
+};
+
+/** Returns the dependencies that both the API and the host operations need. */
+function sharedDependencies({
+  adapters,
+  options,
+  secretKey,
+  blobs,
+}: AssembleInput): Adapters & Pick<BackendInput, "hasDnsHook" | "sealSecret" | "blobs"> {
+  return {
+    ...adapters,
+    hasDnsHook: options.acme.dnsHook !== undefined,
+    sealSecret: createSecretSealer(secretKey),
+    blobs,
+  };
+}
+
+function createCoordinator(
+  { secretKey, queue, chain, epoch, adapters, fatal, pair }: AssembleInput,
+  links: ReturnType<typeof openSshConnections>["links"],
+  decrypt: (sealed: string) => string,
+): ReturnType<typeof assembleCoordinator> {
+  return assembleCoordinator({
+    ...adapters,
+    queue,
+    chain,
+    epoch,
+    fatal,
+    dialer: links,
+    confirmPrimary: () => pair.member.confirmPrimary(),
+    unseal: decrypt,
+    onNodeRemoved: (id) => links.forget(id),
+    signerOf: signerFactory(decrypt),
+    verifierOf: (jwk) => createVerifier(() => [jwk]),
+    newIssuerKey: () => newIssuerKey(secretKey, adapters.clock),
+  });
+}
+
+/** Creates the real adapters, the coordinator, its controllers, the host operations and the API backend. */
+export function assemble(input: AssembleInput) {
+  const { secretKey, recoveryKey, store, queue, epoch, options, adapters } = input;
+  const { clock, hasher } = adapters;
+  const backup = createBackups({ ...input, clock, options: options.rawOptions });
+  const decrypt = (sealed: string): string => unseal(secretKey, sealed);
+  const { links, ...ssh } = openSshConnections(queue.state, decrypt);
+  const { coordinator, trust, signer, controllers } = createCoordinator(input, links, decrypt);
+  const binaryFor = createAgentBinaries(options.dataDir, clock);
+  const shared = sharedDependencies(input);
+  const hostOperations = createHostOperations({
+    ...shared,
+    ...ssh,
+    links,
+    queue,
+    coordinator,
+    trust,
+    binaryFor,
+    unseal: decrypt,
+  });
+  const { context } = coordinator;
+  const isActing = (): boolean => input.pair.member.isActing;
+  const certificates = createCertificateController({ context, hasher, options, coordinator, secretKey, isActing });
+  const recovery = createRecovery({ ...hostOperations, context, key: recoveryKey.text, coordinator, backup });
+  const auditStorage = { store, epoch: epoch.epoch };
+  const auditLog = new AuditLogController(context, auditStorage);
+  const usage = new UsageController(context, {
+    fetchCounters: (node) => hostOperations.calls.usage(node),
+    file: createHistoryFile(options.dataDir),
+  });
+  const { storage, notifications, problemLog } = createMonitoring(input, context, () => backend);
+  const dashboard = new DashboardTunnelController(context, { agents: hostOperations.calls, server: input.dashboard });
+  const hostControllers = [dashboard, ...hostOperations.controllers, recovery.controller];
+  const runner = new ControllerRunner(
+    [...controllers, auditLog, usage, storage, certificates, ...hostControllers, problemLog, notifications],
+    adapters.log,
+  );
+  const backend: Backend = createBackend({
+    ...shared,
+    ...auditStorage,
+    ...hostOperations,
+    queue,
+    coordinator,
+    usage,
+    notifications,
+    standby: createStandby(input, { commands: hostOperations.commands, binaryFor, world: () => backend.world() }),
+    auditLog,
+    backup,
+    recovery: recovery.view,
+    controllers: () => runner.statuses(),
+    dashboardStatusOf: (id) => dashboard.statusOf(id),
+    storage: () => storage.storageStatus(),
+    seal: (text) => seal(secretKey, text),
+    jitterOf: createJitter(hasher),
+  });
+  return { backend, links, signer, trust, runner };
+}
+
+/**
+ * Creates the controllers that watch the coordinator's disk and report problems. Problems are read through the API's
+ * backend, which is created afterwards.
+ */
+function createMonitoring(input: AssembleInput, context: ControllerContext, backendOf: () => Backend) {
+  const { store, queue, settings, epoch, secretKey, options, adapters } = input;
+  const { clock, random } = adapters;
+  const storage = new StorageController(context, {
+    hostName: hostname(),
+    dataDir: options.dataDir,
+    measureDisk: input.measureDisk,
+    queue,
+  });
+  const problems = (): readonly ClusterProblem[] => findProblems(clusterViews({ backend: backendOf() }), clock.nowMs());
+  const notifications = new NotificationController(context, {
+    store,
+    settings,
+    epoch: epoch.epoch,
+    random,
+    problems,
+    controllers: () => backendOf().controllers(),
+    hostName: hostname(),
+    canCommit: () => queue.writeError === undefined,
+    send: createSender((sealed) => unseal(secretKey, sealed), clock),
+  });
+  return { storage, notifications, problemLog: new ProblemLogController(context, { store, problems }) };
+}
+
+function createStandby(
+  { pair, queue, secretKey, options, adapters }: AssembleInput,
+  nodes: Pick<StandbyOperationsInput, "commands" | "binaryFor" | "world">,
+): Backend["standby"] {
+  return createStandbyOperations({
+    ...adapters,
+    ...nodes,
+    member: pair.member,
+    machine: THIS_MACHINE,
+    listen: () => pair.host.listen(),
+    sendBlobs: (standby, blobs) => pair.network.sendBlobs(standby, blobs, queue.state),
+    secretKey,
+    options: options.rawOptions,
+  });
+}

@@ -1,0 +1,140 @@
+// Lets clients use the standby like the primary. The standby accepts connections on its socket and its TCP port, and
+// passes their bytes to the primary, so streams and clients of every release work. The owner's connections and those
+// from TCP travel apart and end at different listeners, so a token keeps its role. Without a primary it answers 503.
+
+import { STATUS_CODES } from "node:http";
+import { connect, type Socket } from "node:net";
+import type { Duplex } from "node:stream";
+import { problemOf } from "../../../api/errors.ts";
+import { isLoopback } from "../../../api/host-check.ts";
+import type { StandbyView } from "../../../contract/standby.ts";
+import { DavitError, reasonOf } from "../../../core/model/errors.ts";
+import { Tunnel } from "../../../core/protocol/tunnel.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import {
+  type Audience,
+  listen,
+  type Listener,
+  listenPrivately,
+  type MemberDialer,
+  readLine,
+  writeLine,
+} from "./member-socket.ts";
+
+/** How often the standby checks whether its primary is gone, to end the connections that wait for it. */
+const CHECK_INTERVAL_MS = 250;
+/** A refused connection is closed after this time, even if the client has sent no request. */
+const REFUSAL_TIMEOUT_MS = 5_000;
+
+export type ForwarderInput = {
+  readonly socketPath: string;
+  readonly listen: { readonly host: string; readonly port: number } | undefined;
+  readonly clock: Pick<Clock, "after">;
+  readonly dial: MemberDialer;
+  /** Whether this member has just heard from a primary. */
+  readonly hasPrimary: () => boolean;
+  readonly view: () => StandbyView;
+};
+
+/** Starts to listen. Throws `unavailable` if the socket or port cannot be bound. */
+export async function startForwarding(input: ForwarderInput): Promise<Listener> {
+  const tunnels = new Map<Audience, PendingTunnel>();
+  const tunnelFor = (audience: Audience): Promise<Tunnel> => {
+    const pending = tunnels.get(audience) ?? openTunnel(input.dial, audience, () => tunnels.delete(audience));
+    tunnels.set(audience, pending);
+    return pending.tunnel;
+  };
+  const accept = (audience: Audience) => (socket: Socket) => {
+    if (!input.hasPrimary()) return refuse(input, socket, audience);
+    return void tunnelFor(audience).then(
+      (tunnel) => (socket.destroyed ? undefined : tunnel.forward(socket)),
+      (error: unknown) => refuse(input, socket, audience, reasonOf(error)),
+    );
+  };
+  const closeTunnels = (): void => {
+    for (const { close } of tunnels.values()) close();
+  };
+  const listeners = [await listenPrivately(input.socketPath, undefined, accept("owner"))];
+  if (input.listen !== undefined)
+    listeners.push(await listen(input.listen, accept(isLoopback(input.listen.host) ? "loopback" : "network")));
+  const check = (): void => {
+    if (!input.hasPrimary()) closeTunnels();
+    timer = input.clock.after(CHECK_INTERVAL_MS, check);
+  };
+  let timer = input.clock.after(CHECK_INTERVAL_MS, check);
+  return {
+    close: () => {
+      timer.cancel();
+      closeTunnels();
+      for (const listener of listeners) listener.close();
+    },
+  };
+}
+
+type PendingTunnel = { readonly tunnel: Promise<Tunnel>; readonly close: () => void };
+
+/** `onClosed` is called once, when the tunnel has failed, has ended or was closed. */
+function openTunnel(dial: MemberDialer, audience: Audience, onClosed: () => void): PendingTunnel {
+  const { promise, resolve, reject } = Promise.withResolvers<Tunnel>();
+  const closing = Promise.withResolvers<void>();
+  void closing.promise.then(onClosed);
+  const close = (error: unknown = new Error("the primary does not answer")): void => {
+    reject(error);
+    closing.resolve();
+  };
+  const run = async (): Promise<void> => {
+    const stream = await dial({ service: "api", audience });
+    void closing.promise.then(stream.close);
+    await readLine(stream.duplex);
+    const tunnel = new Tunnel(stream.duplex);
+    stream.duplex.resume();
+    void closing.promise.then(() => tunnel.close());
+    resolve(tunnel);
+    await tunnel.closed;
+  };
+  run().then(() => close(), close);
+  return { tunnel: promise, close: () => close() };
+}
+
+/** On the primary: connects what a standby forwards to the API's listener at `socketPath`. */
+export function serveForwarded(stream: Duplex, socketPath: string): Tunnel {
+  writeLine(stream, { isReady: true });
+  const tunnel = new Tunnel(stream, () => connect(socketPath));
+  stream.resume();
+  return tunnel;
+}
+
+/**
+ * Answers one request without a primary. Only the owner learns why there is none, because no token can be checked here.
+ */
+function refuse({ view, clock }: ForwarderInput, socket: Socket, audience: Audience, cause?: string): void {
+  const timer = clock.after(REFUSAL_TIMEOUT_MS, () => socket.destroy());
+  socket.once("close", () => timer.cancel());
+  socket.once("data", (head: Buffer) => {
+    if (audience !== "owner")
+      return respond(socket, "no primary coordinator answers", "run sudo davit standby ls on this machine");
+    const current = view();
+    const problem = current.problem ?? { kind: "forwarding", message: cause ?? "the primary is starting" };
+    if (/^GET \/v1\/standby[ ?]/.test(head.toString("latin1", 0, 32)))
+      return send(socket, 200, "application/json", { ...current, state: "waiting", problem });
+    return respond(socket, `no primary coordinator answers: ${problem.message}`, problem.command);
+  });
+  socket.resume();
+}
+
+function respond(socket: Socket, message: string, hint = "try again; davit standby ls shows both coordinators"): void {
+  send(socket, 503, "application/problem+json", problemOf(new DavitError("unavailable", message, { hint })));
+}
+
+function send(socket: Socket, status: number, type: string, value: object): void {
+  const body = JSON.stringify(value);
+  const headers = [
+    `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? ""}`,
+    `content-type: ${type}`,
+    `content-length: ${Buffer.byteLength(body)}`,
+    "cache-control: no-store",
+    "connection: close",
+    ...(status === 503 ? ["retry-after: 1"] : []),
+  ];
+  socket.end([...headers, "", body].join("\r\n"));
+}

@@ -1,0 +1,29 @@
+// Reads what a member of a pair must know about the machine that it runs on.
+
+import { existsSync, readFileSync } from "node:fs";
+import { parseNodeFile } from "../../../ssh/bootstrap/node-file.ts";
+import { MEMBER_SOCKET, NODE_FILE, USER } from "../../../ssh/paths.ts";
+
+export type Machine = {
+  /** Whether this process is the service of `davit install`, which systemd restarts after every exit. */
+  readonly isService: () => boolean;
+  /** The ID of the node on this machine, if there is one. */
+  readonly nodeId: () => string | undefined;
+  /** The group of the user as whom the other member logs in. */
+  readonly groupId: () => number | undefined;
+  readonly memberSocket: string;
+};
+
+export const THIS_MACHINE: Machine = {
+  isService: () => /\/davit\.service$/m.test(readOrEmpty("/proc/self/cgroup")),
+  nodeId: () => parseNodeFile(readOrEmpty(NODE_FILE))?.nodeId,
+  groupId: () => {
+    const id = new RegExp(`^${USER}:[^:]*:(\\d+):`, "m").exec(readOrEmpty("/etc/group"))?.[1];
+    return id === undefined ? undefined : Number(id);
+  },
+  memberSocket: MEMBER_SOCKET,
+};
+
+function readOrEmpty(path: string): string {
+  return existsSync(path) ? readFileSync(path, "utf8") : "";
+}

@@ -1,0 +1,148 @@
+// Runs a member of a pair on a real host. It serves the other member, and until this member is the primary it forwards
+// the API and cleans up the copied layers. Without a standby it opens no socket and waits for nothing.
+
+import { join } from "node:path";
+import type { Duplex } from "node:stream";
+import type { ApiServer } from "../../../api/serve.ts";
+import { DavitError, reasonOf } from "../../../core/model/errors.ts";
+import { blobsOf } from "../../../core/model/image.ts";
+import type { BlobStore } from "../../../images/blob-store.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { Log } from "../../../ports/log.ts";
+import { Loop } from "../../../ports/loop.ts";
+import type { UpOptions } from "../../options.ts";
+import type { Member } from "../member.ts";
+import { serveForwarded, startForwarding } from "./forwarding.ts";
+import { receiveLayers } from "./layers.ts";
+import type { Machine } from "./machine.ts";
+import {
+  type Audience,
+  type Listener,
+  listenPrivately,
+  type MemberDialer,
+  type MemberRequest,
+  serveMemberStream,
+} from "./member-socket.ts";
+import { type HostNetwork, toPeerStream } from "./network.ts";
+import { standbyView } from "./view.ts";
+
+const CLEANUP_INTERVAL_MS = 600_000;
+
+export type MemberHostInput = {
+  readonly member: Member;
+  readonly network: HostNetwork;
+  readonly machine: Machine;
+  readonly blobs: BlobStore;
+  readonly options: Pick<UpOptions, "dataDir" | "listen">;
+  readonly clock: Clock;
+  readonly log: Log;
+};
+
+export class MemberHost {
+  readonly #input: MemberHostInput;
+  readonly #cleanup: Loop;
+  readonly #forwardedStreams = new Set<{ readonly close: () => void }>();
+  #listener: Listener | undefined;
+  #forwarder: Listener | undefined;
+  #api: ApiServer | undefined;
+
+  constructor(input: MemberHostInput) {
+    this.#input = input;
+    this.#cleanup = new Loop({
+      clock: input.clock,
+      retryMs: CLEANUP_INTERVAL_MS,
+      run: () => this.#deleteUnusedLayers(),
+      onError: (error) => input.log.warn("cannot delete unused layers", { reason: reasonOf(error) }),
+    });
+  }
+
+  /** Does nothing without a standby. */
+  async start(): Promise<void> {
+    const { member, options, clock } = this.#input;
+    if (member.status().role === "single") return;
+    await this.listen();
+    this.#forwarder = await startForwarding({
+      socketPath: join(options.dataDir, "davit.sock"),
+      listen: options.listen,
+      clock,
+      dial: (request) => this.#dialPrimary(request),
+      hasPrimary: () => member.primaryNode !== undefined,
+      view: () => standbyView(member.status(), member.state),
+    });
+    this.#cleanup.wakeIn(CLEANUP_INTERVAL_MS);
+  }
+
+  /** Starts to listen for the other member, unless it listens already. */
+  async listen(): Promise<void> {
+    const { machine } = this.#input;
+    this.#listener ??= await listenPrivately(machine.memberSocket, machine.groupId(), (socket) => {
+      void serveMemberStream(socket, (request, stream) => this.#serve(request, stream));
+    });
+  }
+
+  /** Frees the API's socket and port, and lets `serve` bind them. The standby's clients then reach that server too. */
+  becomePrimary(serve: () => ApiServer): ApiServer {
+    this.#cleanup.stop();
+    this.#forwarder?.close();
+    this.#api = serve();
+    return this.#api;
+  }
+
+  /** Takes no more requests for the API. The pair's own messages still pass. */
+  stopApi(): void {
+    this.#api = undefined;
+    this.#cleanup.stop();
+    this.#forwarder?.close();
+    for (const stream of this.#forwardedStreams) stream.close();
+  }
+
+  close(): void {
+    this.#listener?.close();
+    this.#input.network.close();
+  }
+
+  async #dialPrimary(request: MemberRequest): ReturnType<MemberDialer> {
+    const { member, network } = this.#input;
+    if (member.primaryNode === undefined) throw new DavitError("unavailable", "the primary does not answer");
+    return await network.dialerOf(member.primaryNode, member.state)(request);
+  }
+
+  async #serve(request: MemberRequest, stream: Duplex): Promise<void> {
+    const { member, blobs, clock } = this.#input;
+    switch (request.service) {
+      case "pair":
+        return member.accept(toPeerStream({ duplex: stream, close: () => void stream.destroy() }));
+      case "layers":
+        return await receiveLayers(stream, blobs, request.blobs, clock.nowMs());
+      case "api": {
+        const tunnel = serveForwarded(stream, this.#socketFor(request.audience));
+        this.#forwardedStreams.add(tunnel);
+        await tunnel.closed;
+        return void this.#forwardedStreams.delete(tunnel);
+      }
+      default:
+        throw new DavitError("not_supported", "the other coordinator is too old for this request");
+    }
+  }
+
+  /** Returns the API's listener for the standby's clients. Only the owner of the standby's socket needs no token. */
+  #socketFor(audience: Audience): string {
+    if (this.#api === undefined) throw new DavitError("unavailable", "the primary is starting or stopping");
+    const { dataDir } = this.#input.options;
+    if (audience === "owner") return join(dataDir, "davit.sock");
+    const path = join(dataDir, audience === "network" ? "davit.sock-network" : "davit.sock-loopback");
+    if (audience === "network") this.#api.listenForAnyHost(path);
+    else this.#api.listenForTokens(path);
+    return path;
+  }
+
+  async #deleteUnusedLayers(): Promise<number> {
+    const { member, blobs, clock } = this.#input;
+    // Only a paired standby knows all images.
+    if (member.status().isPaired) {
+      const needed = new Set([...member.state.image.values()].flatMap(blobsOf).map(({ digest }) => digest));
+      await blobs.sweep((digest) => needed.has(digest), clock.nowMs());
+    }
+    return CLEANUP_INTERVAL_MS;
+  }
+}

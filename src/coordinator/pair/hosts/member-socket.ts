@@ -1,0 +1,146 @@
+// Implements the socket on which the two coordinators of a pair reach each other over SSH. Only root and the user
+// `davit` can open it, so a caller has logged in with the cluster's key, which only the coordinators have. Each stream
+// starts with one line of JSON that names a service.
+
+import { chmodSync, chownSync, mkdtempSync, renameSync, rmSync } from "node:fs";
+import { once } from "node:events";
+import { createServer, type Socket } from "node:net";
+import { join } from "node:path";
+import type { Duplex } from "node:stream";
+import { DavitError, reasonOf } from "../../../core/model/errors.ts";
+import type { ImageBlob } from "../../../core/model/image.ts";
+import type { MemberStream } from "../../../ssh/node-links.ts";
+
+/** Who sent a forwarded request: the owner of the standby's socket, or a client of its TCP port. */
+export type Audience = "owner" | "loopback" | "network";
+
+/** The first line of a stream. A standby may be newer than its primary, so only add services and optional fields. */
+export type MemberRequest =
+  | { readonly service: "pair" }
+  | { readonly service: "api"; readonly audience: Audience }
+  | { readonly service: "layers"; readonly blobs: readonly ImageBlob[] };
+
+/** Serves one stream. The stream is paused, and positioned after its first line. */
+export type MemberHandler = (request: MemberRequest, stream: Duplex) => void | Promise<void>;
+
+/** Opens a stream to a service of the other member. */
+export type MemberDialer = (request: MemberRequest) => Promise<MemberStream>;
+
+/** The longest line. A list of 100,000 layers fits. */
+const MAX_LINE_BYTES = 16 * 1024 * 1024;
+
+export type Listener = { readonly close: () => void };
+
+/**
+ * Listens on a Unix socket that only the owner can use, and the group if one is given. The socket is created in a
+ * private folder, so that nobody connects before its mode is set. Closing also closes all connections.
+ */
+export async function listenPrivately(
+  path: string,
+  groupId: number | undefined,
+  accept: (socket: Socket) => void,
+): Promise<Listener> {
+  const folder = mkdtempSync(`${path}.`);
+  try {
+    const tempPath = join(folder, "s");
+    const listener = await listen({ path: tempPath }, accept);
+    if (groupId !== undefined) chownSync(tempPath, -1, groupId);
+    chmodSync(tempPath, groupId === undefined ? 0o600 : 0o660);
+    renameSync(tempPath, path);
+    return listener;
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+/** Listens on a socket or port. Connections start paused. Closing also closes all connections. */
+export async function listen(
+  address: { readonly path: string } | { readonly host: string; readonly port: number },
+  accept: (socket: Socket) => void,
+): Promise<Listener> {
+  const sockets = new Set<Socket>();
+  const server = createServer({ pauseOnConnect: true, noDelay: true }, (socket) => {
+    sockets.add(socket);
+    socket.on("error", () => socket.destroy()).once("close", () => sockets.delete(socket));
+    accept(socket);
+  });
+  await once(server.listen(address), "listening").catch((cause: unknown) => {
+    const name = "path" in address ? address.path : `${address.host}:${address.port}`;
+    throw new DavitError("unavailable", `cannot listen on ${name}: ${reasonOf(cause)}`, {
+      hint: "see which program uses it (ss -lp), or choose another address with --listen",
+      cause,
+    });
+  });
+  return {
+    close: () => {
+      server.close();
+      for (const socket of sockets) socket.destroy();
+    },
+  };
+}
+
+/** Reads the first line of a stream and passes the stream to `handle`. An error of the handler is sent as a line. */
+export async function serveMemberStream(stream: Duplex, handle: MemberHandler): Promise<void> {
+  try {
+    await handle(await readLine<MemberRequest>(stream), stream);
+  } catch (error) {
+    if (stream.destroyed) return;
+    // Discard further input, so that a sender can finish its write and read the reason.
+    stream.resume().end(`${JSON.stringify({ error: reasonOf(error) })}\n`);
+  }
+}
+
+export function writeLine(stream: Duplex, value: object): void {
+  stream.write(`${JSON.stringify(value)}\n`);
+}
+
+/** Reads one line of JSON and leaves the rest in the stream. Rejects if the line reports an error. */
+export async function readLine<Value extends object>(stream: Duplex): Promise<Value> {
+  const parts: Buffer[] = [];
+  for (let size = 0; size <= MAX_LINE_BYTES;) {
+    const chunk = await readChunk(stream);
+    const end = chunk.indexOf("\n");
+    parts.push(end === -1 ? chunk : chunk.subarray(0, end));
+    size += chunk.length;
+    if (end === -1) continue;
+    if (end + 1 < chunk.length) stream.unshift(chunk.subarray(end + 1));
+    const value = JSON.parse(Buffer.concat(parts).toString()) as Value;
+    if ("error" in value) throw new DavitError("unavailable", String(value.error));
+    return value;
+  }
+  throw new DavitError("too_large", "the other coordinator sent a line of more than 16 MiB");
+}
+
+/** Yields the next `count` bytes and leaves the rest in the stream. */
+export async function* readBytes(stream: Duplex, count: number): AsyncGenerator<Uint8Array> {
+  for (let remaining = count; remaining > 0;) {
+    const chunk = await readChunk(stream);
+    if (chunk.length > remaining) stream.unshift(chunk.subarray(remaining));
+    yield chunk.subarray(0, remaining);
+    remaining -= chunk.length;
+  }
+}
+
+const END_EVENTS = ["end", "close"] as const;
+
+/** Resolves with the next bytes, and pauses the stream again. */
+function readChunk(stream: Duplex): Promise<Buffer> {
+  return new Promise((resolve, reject) => {
+    const onEnd = (): void => {
+      removeListeners();
+      reject(new DavitError("unavailable", "the connection to the other coordinator ended"));
+    };
+    const onData = (chunk: Buffer): void => {
+      stream.pause();
+      removeListeners();
+      resolve(chunk);
+    };
+    const removeListeners = (): void => {
+      stream.off("data", onData);
+      for (const event of END_EVENTS) stream.off(event, onEnd);
+    };
+    if (stream.destroyed || stream.readableEnded) return onEnd();
+    for (const event of END_EVENTS) stream.on(event, onEnd);
+    return void stream.on("data", onData).resume();
+  });
+}

@@ -1,0 +1,79 @@
+// Gives a member of a pair its connections on real hosts: to the other member and to the agents, all over SSH with the
+// cluster's key. They are separate from the coordinator's own, because a standby has no coordinator yet.
+
+import type { Duplex } from "node:stream";
+import { reasonOf } from "../../../core/model/errors.ts";
+import { blobsOf, type ImageBlob } from "../../../core/model/image.ts";
+import type { IssuerKey, Node } from "../../../core/model/records.ts";
+import type { State } from "../../../core/model/world.ts";
+import type { BlobStore } from "../../../images/blob-store.ts";
+import type { PairNetwork, PeerStream } from "../../../ports/pair.ts";
+import type { MemberStream, NodeLinks } from "../../../ssh/node-links.ts";
+import { openSshConnections } from "../../host-operations.ts";
+import { signerFactory } from "../../keys/start-up.ts";
+import { LayerSender } from "./layers.ts";
+import { type MemberDialer, type MemberRequest, readLine, writeLine } from "./member-socket.ts";
+
+export type HostNetwork = PairNetwork & {
+  /** Returns a dialer whose streams each have a connection of their own. */
+  readonly dialerOf: (node: Node, state: State) => MemberDialer;
+  readonly sendBlobs: (standby: Node, blobs: readonly ImageBlob[], state: State) => Promise<void>;
+  readonly close: () => void;
+};
+
+/** `decrypt` is first called when a state has the cluster's key. */
+export function createHostNetwork(blobs: BlobStore, decrypt: (sealed: string) => string): HostNetwork {
+  const layers = new LayerSender(blobs);
+  let links: NodeLinks | undefined;
+  const linksOf = (state: State): NodeLinks => (links ??= openSshConnections(state, decrypt).links);
+  const dialerOf: HostNetwork["dialerOf"] = (node, state) => async (request) =>
+    withRequest(await linksOf(state).member(node), request);
+  const bulkDialerOf: HostNetwork["dialerOf"] = (node, state) => async (request) =>
+    withRequest(await linksOf(state).memberBulk(node), request);
+  return {
+    dialerOf,
+    dialMember: async (node, state) => toPeerStream(await dialerOf(node, state)({ service: "pair" })),
+    dialAgent: async (node, state) => await linksOf(state).control(node),
+    signerOf: (keys: () => readonly IssuerKey[]) => signerFactory(decrypt)(keys),
+    sendLayers: (standby, images, state, onProgress) =>
+      layers.send(bulkDialerOf(standby, state), images.flatMap(blobsOf), onProgress),
+    sendBlobs: (standby, wanted, state) => layers.send(bulkDialerOf(standby, state), wanted),
+    close: () => links?.close(),
+  };
+}
+
+function withRequest(stream: MemberStream, request: MemberRequest): MemberStream {
+  writeLine(stream.duplex, request);
+  return stream;
+}
+
+/** Carries the pair's messages as lines of JSON. Nothing is read until `onFrame` is called. */
+export function toPeerStream<Out extends object, In extends object>({
+  duplex,
+  close: release,
+}: MemberStream): PeerStream<Out, In> {
+  let closeReason: string | undefined;
+  let closeListener: ((reason: string) => void) | undefined;
+  const close = (reason: string): void => {
+    if (closeReason !== undefined) return;
+    closeReason = reason;
+    release();
+    closeListener?.(reason);
+  };
+  return {
+    close,
+    send: (message) => (closeReason === undefined ? writeLine(duplex, { message }) : undefined),
+    onFrame: (listener) =>
+      void readMessages<In>(duplex, (message) => (closeReason === undefined ? listener(message) : undefined)).catch(
+        (error: unknown) => close(reasonOf(error)),
+      ),
+    onClose: (listener) => {
+      closeListener = listener;
+      if (closeReason !== undefined) listener(closeReason);
+    },
+  };
+}
+
+async function readMessages<In>(duplex: Duplex, listener: (message: In) => void): Promise<never> {
+  for (;;) listener((await readLine<{ readonly message: In }>(duplex)).message);
+}

@@ -1,0 +1,243 @@
+// Implements `davit standby add`, `switch` and `rm` on the primary. It installs and removes the standby's service through
+// the node's agent, so it needs no login of the user. The member does everything that concerns the data.
+
+import packageJson from "../../../../package.json" with { type: "json" };
+import type { StandbyBackend } from "../../../api/standby-backend.ts";
+import type { JoinProgress } from "../../../contract/nodes.ts";
+import { clusterOf } from "../../../core/facts/nodes.ts";
+import { DavitError, type ErrorCode, reasonOf } from "../../../core/model/errors.ts";
+import type { NodeId } from "../../../core/model/ids.ts";
+import type { ImageBlob } from "../../../core/model/image.ts";
+import type { Node } from "../../../core/model/records.ts";
+import type { World } from "../../../core/model/world.ts";
+import type { StandbyRemoval, StandbySetUp, StandbySetUpResult } from "../../../core/pair/set-up.ts";
+import { PROTOCOL_VERSION } from "../../../core/protocol/frames.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { HostCommands } from "../../../ports/host-shell.ts";
+import type { Log } from "../../../ports/log.ts";
+import { architectureOf } from "../../../ssh/bootstrap/architecture.ts";
+import { uploadBinary } from "../../../ssh/bootstrap/binary.ts";
+import { lastLine } from "../../../ssh/host-shell.ts";
+import { AGENT_BINARY } from "../../../ssh/paths.ts";
+import type { AgentBinaries } from "../../nodes/agent-binary.ts";
+import type { Member } from "../member.ts";
+import type { Machine } from "./machine.ts";
+import { standbyView } from "./view.ts";
+
+/** The set-up copies a binary and starts a service, which takes long only on a very slow disk. */
+const SET_UP_TIMEOUT_MS = 180_000;
+/** The time in which the answer to a request for a switch leaves this machine. */
+const SWITCH_DELAY_MS = 100;
+
+type Report = (progress: JoinProgress) => void;
+
+export type StandbyOperationsInput = {
+  readonly member: Pick<Member, "status" | "add" | "remove" | "checkSwitch" | "switchRoles" | "standbyNode">;
+  readonly machine: Machine;
+  /** Starts to listen for the other member, unless it listens already. */
+  readonly listen: () => Promise<void>;
+  readonly sendBlobs: (standby: Node, blobs: readonly ImageBlob[]) => Promise<void>;
+  readonly world: () => World;
+  readonly commands: (node: Node) => HostCommands;
+  readonly binaryFor: AgentBinaries;
+  readonly secretKey: Uint8Array;
+  readonly options: StandbySetUp["options"];
+  readonly clock: Pick<Clock, "after" | "bootMs">;
+  readonly log: Log;
+};
+
+export function createStandbyOperations(input: StandbyOperationsInput): StandbyBackend {
+  const { member, log } = input;
+  let isBusy = false;
+  const checkIdle = (): void => {
+    if (isBusy)
+      throw new DavitError("conflict", "a standby is being added or removed", { hint: "wait until that has ended" });
+  };
+  const alone = async (operation: () => Promise<void>): Promise<void> => {
+    checkIdle();
+    isBusy = true;
+    await operation().finally(() => (isBusy = false));
+  };
+  const switchRoles = (): void => {
+    try {
+      member.switchRoles();
+    } catch (error) {
+      log.warn("cannot switch to the standby", { reason: reasonOf(error) });
+    }
+  };
+  return {
+    view: () => standbyView(member.status(), input.world().state),
+    add: (node, witness, report) => alone(() => addStandby(input, node, witness, report)),
+    remove: (node, report) => alone(() => removeStandby(input, node, report)),
+    checkSwitch: () => (checkIdle(), member.checkSwitch()),
+    switchSoon: () => void input.clock.after(SWITCH_DELAY_MS, switchRoles),
+    copyLayers: async (blobs) => {
+      if (member.standbyNode === undefined) return;
+      await input
+        .sendBlobs(member.standbyNode, blobs)
+        .catch((error: unknown) => log.warn("cannot send a layer to the standby", { reason: reasonOf(error) }));
+    },
+    refuseRemovalOfMember: ({ id, name }) => {
+      const { row } = member.status();
+      if (id !== row?.primary && id !== row?.standby) return;
+      const role = id === row.primary ? "primary" : "standby";
+      throw new DavitError("in_use", `cannot remove ${name}: it has the ${role} coordinator`, {
+        hint: `first run ${role === "primary" ? "davit standby switch, then " : ""}davit standby rm ${name}`,
+      });
+    },
+  };
+}
+
+async function addStandby(
+  input: StandbyOperationsInput,
+  node: Node,
+  witness: Node | undefined,
+  report: Report,
+): Promise<void> {
+  const { member } = input;
+  const primary = checkRoles(input, node, witness);
+  await step(input, report, "check", "compare the versions", () => checkBinary(input, node));
+  await input.listen();
+  const isNew = member.status().role === "single";
+  const memberText = await member.add({
+    primary: primary.id,
+    standby: node.id,
+    ...(witness && { witness: witness.id }),
+  });
+  const setUp: StandbySetUp = {
+    clusterId: clusterOf(input.world().state).id,
+    secretKey: Buffer.from(input.secretKey).toString("base64"),
+    memberText,
+    options: optionsFor(input.options, primary, node),
+  };
+  const output = await step(input, report, "install", "install the coordinator's service", () =>
+    runOnHost(input, node, "add", setUp),
+  ).catch(async (error: unknown) => {
+    if (isNew) await member.remove();
+    throw error;
+  });
+  const { binaryFolder, notes } = JSON.parse(lastLine(output)) as StandbySetUpResult;
+  for (const message of notes) report({ step: "install", state: "done", message, elapsedMs: 0 });
+  if (binaryFolder !== undefined) await copyOtherBinaries(input, node, binaryFolder, report);
+}
+
+/** Throws unless these nodes can take their roles. Returns the node of this machine. */
+function checkRoles({ world, machine }: StandbyOperationsInput, node: Node, witness: Node | undefined): Node {
+  const { state, presence } = world();
+  const refusal = (code: ErrorCode, reason: string, hint: string): DavitError =>
+    new DavitError(code, `cannot add a standby on ${node.name}: ${reason}`, { hint });
+  if (!machine.isService())
+    throw refusal(
+      "not_supported",
+      "the coordinator does not run as the service davit.service, so nothing would restart it",
+      "run davit backup, stop this coordinator, then run sudo davit install and sudo davit restore FILE",
+    );
+  const primary = state.node.get((machine.nodeId() ?? "") as NodeId);
+  if (primary === undefined)
+    throw refusal(
+      "conflict",
+      "the coordinator's machine is not a node, so the standby could not reach it",
+      "add it with davit node add, at an address that the other nodes reach. To keep tasks off it, use davit node drain",
+    );
+  if (node.id === primary.id) throw refusal("invalid_input", "the primary runs there", "name another node");
+  if (witness?.id === primary.id || witness?.id === node.id)
+    throw refusal("invalid_input", "the witness must be a third node", "name another witness, or leave out --witness");
+  for (const { id, name } of [primary, node, ...(witness === undefined ? [] : [witness])]) {
+    if (presence.get(id) !== "ready") throw refusal("unavailable", `${name} does not answer`, "see davit node ls");
+    if ((state.nodeStatus.get(id)?.protocol ?? 1) < PROTOCOL_VERSION)
+      throw refusal("conflict", `the agent of ${name} is too old`, "run davit upgrade");
+  }
+  return primary;
+}
+
+/** The standby gets the agent's binary, which must therefore be the primary's release. */
+async function checkBinary(input: StandbyOperationsInput, node: Node): Promise<void> {
+  const architecture = architectureOf(input.world().state.nodeStatus.get(node.id)?.platform.arch ?? "");
+  const expected = architecture && (await input.binaryFor(architecture)).sha256;
+  if (expected !== undefined && (await hasFile(input.commands(node), AGENT_BINARY, expected))) return;
+  throw new DavitError(
+    "conflict",
+    `cannot add a standby on ${node.name}: its agent is not the coordinator's build of davit ${packageJson.version}`,
+    { hint: "run davit upgrade" },
+  );
+}
+
+async function hasFile(shell: HostCommands, path: string, sha256: string): Promise<boolean> {
+  return (await shell.exec(["sha256sum", path])).stdout.startsWith(sha256);
+}
+
+/** If the primary's API listens on the address of its node, the standby's listens on the address of its own node. */
+function optionsFor(options: StandbySetUp["options"], primary: Node, standby: Node): StandbySetUp["options"] {
+  const listen = options["--listen"];
+  if (listen?.startsWith(`${primary.address.host}:`) !== true) return options;
+  return { ...options, "--listen": listen.replace(primary.address.host, standby.address.host) };
+}
+
+/** Copies the binaries that the standby needs to add or upgrade nodes of another architecture. */
+async function copyOtherBinaries(
+  input: StandbyOperationsInput,
+  node: Node,
+  folder: string,
+  report: Report,
+): Promise<void> {
+  const own = architectureOf(input.world().state.nodeStatus.get(node.id)?.platform.arch ?? "");
+  const architecture = own === "x64" ? "arm64" : "x64";
+  // The primary itself has that binary only if its user has put it there.
+  const binary = await input.binaryFor(architecture).catch(() => undefined);
+  const [shell, path] = [input.commands(node), `${folder}/davit-linux-${architecture}`];
+  if (binary === undefined || (await hasFile(shell, path, binary.sha256))) return;
+  await step(input, report, "binary", `copy the agent for ${architecture} nodes`, async () =>
+    uploadBinary(shell, path, { gz: await binary.pack(), sha256: binary.sha256 }, { isForHost: false }),
+  );
+}
+
+async function removeStandby(input: StandbyOperationsInput, node: Node, report: Report): Promise<void> {
+  const { row } = input.member.status();
+  if (row?.standby !== node.id)
+    throw new DavitError("not_found", `cannot remove the standby on ${node.name}: it has none`, {
+      hint:
+        row?.primary === node.id
+          ? "it has the primary. Run davit standby switch first"
+          : "davit standby ls shows the roles",
+    });
+  await step(input, report, "pair", "continue without the standby", () => input.member.remove());
+  const removal: StandbyRemoval = { pair: row.id };
+  try {
+    await step(input, report, "uninstall", "stop its service and delete its data", () =>
+      runOnHost(input, node, "rm", removal),
+    );
+  } catch (error) {
+    const message = `its data and keys are still there, but it cannot take over: ${reasonOf(error)}. When the machine is back, run systemctl disable --now davit there, and delete its data directory`;
+    report({ step: "uninstall", state: "skipped", message, elapsedMs: 0 });
+  }
+}
+
+/** Runs `davit standby-host` on the node, and returns its output. */
+async function runOnHost(
+  { commands }: StandbyOperationsInput,
+  node: Node,
+  verb: "add" | "rm",
+  request: object,
+): Promise<string> {
+  const options = { stdin: JSON.stringify(request), timeoutMs: SET_UP_TIMEOUT_MS };
+  const { exitCode, stdout, stderr } = await commands(node).exec([AGENT_BINARY, "standby-host", verb], options);
+  if (exitCode === 0) return stdout;
+  const [message = "", hint] = stderr.trim().split("\n  hint: ");
+  throw new DavitError("bootstrap_failed", `${node.name}: ${lastLine(message).replace(/^davit: /, "")}`, {
+    ...(hint !== undefined && { hint }),
+  });
+}
+
+async function step<Result>(
+  { clock }: StandbyOperationsInput,
+  report: Report,
+  name: string,
+  message: string,
+  run: () => Promise<Result>,
+): Promise<Result> {
+  const startedMs = clock.bootMs();
+  report({ step: name, state: "started", message, elapsedMs: 0 });
+  const result = await run();
+  report({ step: name, state: "done", message, elapsedMs: clock.bootMs() - startedMs });
+  return result;
+}

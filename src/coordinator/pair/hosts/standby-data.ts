@@ -1,0 +1,43 @@
+// Prepares the data directory of a new standby, while its service is stopped. The directory gets the cluster's key and
+// the member's identity; the primary then sends the database. Data that was there is kept in a folder beside it.
+
+import { existsSync, mkdirSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { clusterOf } from "../../../core/facts/nodes.ts";
+import { DavitError } from "../../../core/model/errors.ts";
+import type { State } from "../../../core/model/world.ts";
+import { MEMBER_FILE } from "../../../core/pair/row.ts";
+import type { StandbySetUp } from "../../../core/pair/set-up.ts";
+import { isEmptyCluster } from "../../../core/restore/overwrite-check.ts";
+import { writePrivate } from "../../keys/secret-key.ts";
+
+/** How a restore reads and replaces the files of the data directory. */
+type DataAccess = {
+  readonly load: () => Promise<State | undefined>;
+  readonly stagingDir: string;
+  /** Moves the files of `stagingDir` into place. Returns the folder with the previous files, if there were any. */
+  readonly replace: () => Promise<string | undefined>;
+};
+
+/** Returns the folder with the previous data, unless that was an empty cluster. Refuses another cluster's data. */
+export async function prepareStandbyData(
+  dataDir: string,
+  { clusterId, secretKey, memberText }: StandbySetUp,
+  { load, stagingDir, replace }: DataAccess,
+): Promise<string | undefined> {
+  const files = { [MEMBER_FILE]: Buffer.from(memberText), "secret.key": Buffer.from(secretKey, "base64") };
+  const isInPlace = ([name, bytes]: readonly [string, Buffer]): boolean =>
+    existsSync(join(dataDir, name)) && readFileSync(join(dataDir, name)).equals(bytes);
+  if (Object.entries(files).every(isInPlace)) return undefined;
+  const state = await load();
+  const isEmpty = state === undefined || isEmptyCluster(state);
+  if (!isEmpty && clusterOf(state).id !== clusterId)
+    throw new DavitError("conflict", `cannot add a standby: ${dataDir} has the data of another cluster`, {
+      hint: "choose another node. Or stop that coordinator and move its data directory away",
+    });
+  rmSync(stagingDir, { recursive: true, force: true });
+  mkdirSync(stagingDir, { recursive: true, mode: 0o700 });
+  for (const [name, bytes] of Object.entries(files)) writePrivate(join(stagingDir, name), bytes);
+  const kept = await replace();
+  return isEmpty ? undefined : kept;
+}

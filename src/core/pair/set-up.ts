@@ -1,0 +1,22 @@
+// Defines what the primary tells the program that installs or removes a standby on a node. That program is the agent's
+// binary, run as `davit standby-host add` or `rm`, with this as JSON on standard input.
+
+export type StandbySetUp = {
+  readonly clusterId: string;
+  /** The content of `secret.key`, in base64. */
+  readonly secretKey: string;
+  /** The content of MEMBER_FILE. */
+  readonly memberText: string;
+  /** The primary's options of `davit up`, by flag. */
+  readonly options: Readonly<Record<string, string>>;
+};
+
+/** The last line of the output of `add`, as JSON. */
+export type StandbySetUpResult = {
+  /** The folder for the binaries of other architectures. Absent if the Debian package provides them. */
+  readonly binaryFolder?: string;
+  /** Sentences for the user. */
+  readonly notes: readonly string[];
+};
+
+export type StandbyRemoval = { readonly pair: string };

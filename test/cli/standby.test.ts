@@ -1,0 +1,154 @@
+// Tests the `davit standby` commands and the checks of `davit takeover`, against the real API with a fake pair.
+
+import { describe, expect, test } from "vitest";
+import { checkTakeover, describeRisk } from "../../src/cli/standby/takeover.ts";
+import { standbyOptions } from "../../src/cli/system/unit.ts";
+import type { StandbyView } from "../../src/contract/standby.ts";
+import { serve } from "../api/serving.ts";
+import { Harness } from "./harness.ts";
+
+async function clusterOf(count: number) {
+  const { backend, client } = await serve();
+  const ids = Array.from({ length: count }, (_, at) => backend.model.node(`n${at + 1}`));
+  const run = async (...argv: string[]) => {
+    const harness = new Harness({ client });
+    return { exitCode: await harness.run(...argv), stdout: harness.stdout, stderr: harness.stderr };
+  };
+  return { backend, client, pair: backend.pair, ids, run };
+}
+
+describe("davit standby add", () => {
+  test("davit standby add gives the node the key and the options, with its own address, and prints the roles", async () => {
+    const { pair, run, client } = await clusterOf(4);
+    Object.assign(pair.options, { "--listen": "10.0.0.11:7373", "--acme-email": "ops@example.org" });
+    const { exitCode, stdout } = await run("standby", "add", "n2", "--witness", "n4");
+    expect([exitCode, stdout]).toEqual([
+      0,
+      expect.stringMatching(/primary +n1\nstandby +n2\nwitness +n4\n\nprotected/),
+    ]);
+    const options = { "--listen": "10.0.0.12:7373", "--acme-email": "ops@example.org" };
+    const secretKey = expect.stringMatching(/^.{44}$/);
+    expect(pair.hostCalls).toMatchObject([{ node: "n2", verb: "add", request: { options, secretKey } }]);
+    expect((await client("GET /v1/audit")).at(-1)).toMatchObject({ action: "standby.add", subject: "n2" });
+  });
+
+  test("with two machines, davit standby add succeeds once both have every change, and says what is missing", async () => {
+    const { exitCode, stdout } = await (await clusterOf(2)).run("standby", "add", "n2");
+    expect([exitCode, stdout]).toEqual([0, expect.stringMatching(/both have every change.*\n {2}davit node add HOST/)]);
+  });
+
+  test("with three machines, davit standby add fails with the reason if the cluster does not become protected", async () => {
+    const { pair, run } = await clusterOf(3);
+    pair.problem = "standby_disk";
+    const { exitCode, stdout } = await run("standby", "add", "n2");
+    expect(exitCode).not.toBe(0);
+    expect(stdout).toContain("not protected: the standby n2 cannot write to its disk");
+  });
+
+  type Cluster = Awaited<ReturnType<typeof clusterOf>>;
+  test.each<readonly [string, (cluster: Cluster) => unknown, string, string]>([
+    ["the coordinator is not a service", ({ pair }) => (pair.isService = false), "n2", "sudo davit install"],
+    ["the coordinator's machine is not a node", ({ pair }) => (pair.primaryName = ""), "n2", "davit node add"],
+    ["the node has the primary", () => undefined, "n1", "the primary runs there"],
+    ["the witness is a member", () => undefined, "n2 --witness n2", "must be a third node"],
+    [
+      "the node is lost",
+      ({ backend }) => backend.model.presence.set("n2" as never, "lost"),
+      "n2",
+      "n2 does not answer",
+    ],
+    ["the agent is another build", ({ pair }) => (pair.agentSha256 = "b"), "n2", "run davit upgrade"],
+  ])("davit standby add changes nothing if %s", async (_name, prepare, args, expected) => {
+    const cluster = await clusterOf(3);
+    prepare(cluster);
+    expect((await cluster.run("standby", "add", ...args.split(" "))).stderr).toContain(expected);
+    expect([cluster.pair.row, cluster.pair.hostCalls]).toEqual([undefined, []]);
+  });
+
+  test("a failed installation leaves no standby behind, but a failed repair keeps the existing one", async () => {
+    const { pair, run } = await clusterOf(3);
+    const [success, stderr] = [pair.hostResult, "davit: the disk is full\n  hint: free some space\n"];
+    pair.hostResult = { exitCode: 1, stdout: "", stderr };
+    expect((await run("standby", "add", "n2")).stderr).toMatch(/n2: the disk is full\n +hint: free some space/);
+    expect(pair.row).toBeUndefined();
+    pair.hostResult = success;
+    await run("standby", "add", "n2");
+    pair.hostResult = { exitCode: 1, stdout: "", stderr };
+    await run("standby", "add", "n2");
+    expect(pair.row).toBeDefined();
+  });
+
+  test("a standby keeps its own address and data directory, and needs the files that the primary's options name", () => {
+    const machine = { hasAddress: () => false, hasFile: (path: string) => path === "/etc/hook" };
+    const own = { "--data-dir": "/srv/davit", "--acme-email": "old@example.org" };
+    const primary = { "--listen": "192.0.2.1:7373", "--acme-dns-hook": "/etc/hook", "--mesh-port": "5" };
+    expect(standbyOptions(own, primary, machine)).toEqual({
+      flags: { "--data-dir": "/srv/davit", "--acme-dns-hook": "/etc/hook" },
+      notes: [expect.stringContaining("skipped --listen 192.0.2.1:7373")],
+    });
+    expect(() => standbyOptions(own, { "--acme-ca": "/etc/ca.pem" }, machine)).toThrow("that file is missing here");
+  });
+});
+
+describe("a cluster with a standby", () => {
+  test("davit standby ls names the command that ends a wait, and then exits with 1", async () => {
+    const { pair, run } = await clusterOf(3);
+    expect(await run("standby", "ls")).toMatchObject({ exitCode: 0, stdout: expect.stringContaining("no standby") });
+    await run("standby", "add", "n2");
+    [pair.role, pair.problem] = ["waiting", "vote_unreachable"];
+    const stdout = expect.stringMatching(/n2 is waiting.*neither n1 nor the witness n3.*\n {2}sudo davit takeover\n/);
+    expect(await run("standby", "ls")).toMatchObject({ exitCode: 1, stdout });
+    expect(JSON.parse((await run("standby", "ls", "--json")).stdout)).toMatchObject({ state: "waiting" });
+  });
+
+  test("davit node rm refuses both members, even with --force, and does not drain them", async () => {
+    const { run, client } = await clusterOf(3);
+    await run("standby", "add", "n2");
+    expect((await run("node", "rm", "n1", "--force")).stderr).toContain(
+      "davit standby switch, then davit standby rm n1",
+    );
+    expect((await run("node", "rm", "n2", "--force")).stderr).toContain("first run davit standby rm n2");
+    expect((await client("GET /v1/nodes")).map((node) => node.availability)).toEqual(["active", "active", "active"]);
+  });
+
+  test("davit standby rm refuses another node, and removes a standby whose host does not answer", async () => {
+    const { pair, run } = await clusterOf(3);
+    await run("standby", "add", "n2");
+    expect((await run("standby", "rm", "n1")).stderr).toContain("davit standby switch");
+    expect((await run("standby", "rm", "n3")).stderr).toContain("it has none");
+    pair.hostResult = { exitCode: 1, stdout: "", stderr: "no answer" };
+    const stderr = expect.stringContaining("its data and keys are still there");
+    expect(await run("standby", "rm", "n2")).toMatchObject({ exitCode: 0, stderr });
+    expect(pair.row).toBeUndefined();
+  });
+
+  test("davit standby switch fails without a standby", async () => {
+    const { exitCode, stderr } = await (await clusterOf(3)).run("standby", "switch");
+    expect([exitCode === 0, stderr]).toEqual([false, expect.stringContaining("there is no standby")]);
+  });
+});
+
+describe("davit takeover", () => {
+  const view = (state: StandbyView["state"], kind = ""): StandbyView => ({
+    state,
+    isPaired: true,
+    primary: "n1",
+    standby: "n2",
+    answeredBy: "n2",
+    problem: { kind, message: "" },
+    unreachedByStandby: [],
+  });
+
+  test("davit takeover refuses while a primary acts, unless forced, and always without a standby", () => {
+    expect(() => checkTakeover(view("protected"), false)).toThrow("the primary on n1 is running");
+    expect(() => checkTakeover(view("none"), true)).toThrow("has no standby");
+    for (const allowed of [view("waiting"), undefined]) expect(() => checkTakeover(allowed, false)).not.toThrow();
+    expect(() => checkTakeover(view("unprotected"), true)).not.toThrow();
+  });
+
+  test("davit takeover says that changes are lost if the other member may have worked alone", () => {
+    expect(describeRisk(view("waiting", "vote_on_primary"))).toContain("Nothing is lost, unless n1");
+    for (const risky of [view("waiting", "vote_refused"), view("waiting", "not_paired"), undefined])
+      expect(describeRisk(risky)).toContain("are lost");
+  });
+});

@@ -1,0 +1,94 @@
+// Fakes what `davit standby` needs around the primary: its member of the pair, its machine, and the nodes' shells. The
+// primary runs on the node n1. A new standby is paired at once, and protected if the cluster has a third node.
+
+import type { StandbyOperationsInput } from "../../src/coordinator/pair/hosts/operations.ts";
+import { DavitError } from "../../src/core/model/errors.ts";
+import type { State } from "../../src/core/model/world.ts";
+import { aloneRow, type PairRow } from "../../src/core/pair/row.ts";
+import { describeProblem, type PairProblemKind, type PairStatus } from "../../src/core/pair/status.ts";
+import type { ExecResult } from "../../src/ports/host-shell.ts";
+import { silentLog } from "./silent-log.ts";
+
+const SHA256 = "a".repeat(64);
+
+export class FakePair {
+  row: PairRow | undefined;
+  /** Overrides the problem that follows from the number of nodes. */
+  problem: PairProblemKind | undefined;
+  role: PairStatus["role"] = "primary";
+  isService = true;
+  primaryName = "n1";
+  agentSha256 = SHA256;
+  readonly options: Record<string, string> = {};
+  /** The result of `davit standby-host` on a node. */
+  hostResult: ExecResult = { exitCode: 0, stdout: '{"notes":[]}\n', stderr: "" };
+  /** The calls of `davit standby-host`. */
+  readonly hostCalls: { readonly node: string; readonly verb: string; readonly request: unknown }[] = [];
+  readonly #state: () => State;
+
+  constructor(state: () => State) {
+    this.#state = state;
+  }
+
+  get ports(): Omit<StandbyOperationsInput, "secretKey" | "clock" | "world"> {
+    return {
+      member: this.#member(),
+      machine: {
+        isService: () => this.isService,
+        nodeId: () => [...this.#state().node.values()].find(({ name }) => name === this.primaryName)?.id,
+        groupId: () => undefined,
+        memberSocket: "",
+      },
+      listen: () => Promise.resolve(),
+      sendBlobs: () => Promise.resolve(),
+      binaryFor: async () => ({ sha256: SHA256, pack: async () => new Uint8Array() }),
+      commands: ({ name }) => ({
+        target: name,
+        exec: async ([program, , verb = ""], { stdin = "" } = {}) => {
+          if (program === "sha256sum") return { exitCode: 0, stdout: this.agentSha256, stderr: "" };
+          this.hostCalls.push({ node: name, verb, request: JSON.parse(stdin as string) });
+          return this.hostResult;
+        },
+      }),
+      options: this.options,
+      log: silentLog,
+    };
+  }
+
+  #member(): StandbyOperationsInput["member"] {
+    return {
+      standbyNode: undefined,
+      status: () => this.#status(),
+      add: async ({ primary, standby, witness }) => {
+        this.row = { id: "pair", term: 1, primary, standby, votes: [], ...(witness && { preferredWitness: witness }) };
+        return "{}";
+      },
+      remove: async () => void (this.row = undefined),
+      checkSwitch: () => {
+        if (this.row === undefined) throw new DavitError("conflict", "cannot switch: there is no standby");
+      },
+      switchRoles: () => void (this.row = this.row && aloneRow(this.row, this.row.standby)),
+    };
+  }
+
+  #status(): PairStatus {
+    const { row, role } = this;
+    if (row === undefined) return { role: "single", isPaired: false, isProtected: false, unreachedByStandby: [] };
+    const { node: nodes } = this.#state();
+    const witness =
+      row.preferredWitness ?? [...nodes.values()].find(({ id }) => id !== row.primary && id !== row.standby)?.id;
+    const kind = this.problem ?? (witness === undefined ? "no_witness" : undefined);
+    const [self, other] = role === "primary" ? [row.primary, row.standby] : [row.standby, row.primary];
+    const names = { other: nodes.get(other)?.name ?? "", witness: (witness && nodes.get(witness)?.name) ?? "" };
+    return {
+      role,
+      row,
+      self,
+      isPaired: this.problem === undefined,
+      isProtected: kind === undefined,
+      ...(witness && { witness }),
+      ...(kind && { problem: describeProblem({ kind }, names) }),
+      unreachedByStandby: [],
+    };
+  }
+}

@@ -1,0 +1,5 @@
+import { defineConfig } from "vitest/config";
+import lab from "./vitest.lab.config.ts";
+
+// Every failure of a coordinator with a standby, on real hosts. The files measure outages, so they run one at a time.
+export default defineConfig({ ...lab, test: { ...lab.test, include: ["test/lab/standby/*.test.ts"], maxWorkers: 1 } });
