@@ -2,7 +2,7 @@
 // backup. The snapshot of a failed backup is tagged as incomplete, so that the retention policy never keeps it in place
 // of a complete one.
 
-import { emptyVolumeRefusal, failedSnapshotIds, isSameSnapshot } from "../../core/facts/volume-backups.ts";
+import { emptyVolumeRefusal, failedSnapshotIds, hasLostData, isSameSnapshot } from "../../core/facts/volume-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { Snapshot } from "../../core/model/volume-backup.ts";
@@ -29,6 +29,8 @@ type BackupRequest = Omit<SnapshotRequest, "volume"> & {
   readonly keep: Retention;
   /** If the new snapshot is smaller than this, all snapshots are kept. */
   readonly minBytesForRetention: number;
+  /** If fewer files than this are unchanged since the previous backup, all snapshots are kept too. */
+  readonly minUnchangedFiles?: number;
 };
 
 export type BackupOutcome = Omit<SnapshotResult, "readFailure"> & {
@@ -138,7 +140,7 @@ function repositoryWithLockRetry(client: RepositoryClient, target: BackupTarget,
 
 async function backUp(
   repository: Repository,
-  { keep, minBytesForRetention, ...request }: BackupRequest,
+  { keep, minBytesForRetention, minUnchangedFiles = 0, ...request }: BackupRequest,
 ): Promise<BackupOutcome> {
   const { name, node } = repository.target;
   const { readFailure, ...result } = await repository.run("createSnapshot", { ...request, volume: name });
@@ -156,7 +158,7 @@ async function backUp(
     const failure = `cannot read these files on ${node.name}: ${readFailure}. Repair or delete them; no old backup was removed`;
     throw new DavitError("unavailable", `${failure}${markingError}`);
   }
-  const retention = result.bytes < minBytesForRetention ? {} : keep;
+  const retention = hasLostData(result, { minBytesForRetention, minUnchangedFiles }) ? {} : keep;
   const { warnings, untaggedSnapshotIds } = await removeOldBackups(repository, snapshot, retention);
   return {
     ...result,

@@ -40,12 +40,18 @@ import {
   recordWaitReason,
   recordVerification,
 } from "../../core/commands/volumes/volume-backups.ts";
-import { failedSpanOf, minBytesForRetention, shrinkingWarning } from "../../core/facts/volume-backups.ts";
+import {
+  failedSpanOf,
+  hasLostData,
+  type PreviousBackup,
+  retentionLimits,
+  shrinkingWarning,
+} from "../../core/facts/volume-backups.ts";
 import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, VolumeId } from "../../core/model/ids.ts";
 import type { Volume } from "../../core/model/records.ts";
 import type { SecretValue } from "../../core/model/secret.ts";
-import type { BackupRun, BackupSource, FailedBackups, Snapshot } from "../../core/model/volume-backup.ts";
+import type { BackupRun, BackupSource, FailedBackups, Snapshot, VolumeBackup } from "../../core/model/volume-backup.ts";
 import { applyChanges, copyState, type State } from "../../core/model/world.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
@@ -228,20 +234,26 @@ export class VolumeBackupController extends Controller {
     const targetBeforeClaim = this.#targetOf(readiness);
     const { repositoryText } = targetBeforeClaim;
     if (used?.repository !== repositoryText) await restic.create(targetBeforeClaim, [...queue.state.node.values()]);
-    const existingBytes = await this.#claimRepository(volume, targetBeforeClaim);
+    const existing = await this.#claimRepository(volume, targetBeforeClaim);
+    const existingBytes = existing && (existing.length === 0 ? 0 : (existing.at(-1)?.bytes ?? Infinity));
+    const previous = previousBackupOf(record, existing);
     const keep = { ...volume.backup?.keep };
-    const minBytes = existingBytes === 0 || Object.keys(keep).length === 0 ? 0 : minBytesForRetention(record);
+    const limits = retentionLimits(
+      record,
+      existingBytes === 0 || Object.keys(keep).length === 0 ? undefined : previous,
+    );
     const outcome = await restic.backUp(this.#targetOf(readiness), {
       hooks: backupHooksOf(queue.state, volume),
       keep,
-      minBytesForRetention: minBytes,
+      ...limits,
+      previousAtMs: lastBackup?.atMs,
       refuseIfEmpty: run.isForced !== true && (existingBytes ?? lastBackup?.bytes ?? 0) > 0,
     });
     const summary = describeNewData(outcome);
     const description = [summary, ...outcome.notes].join("; ");
     const usedSettings = repositoryAccess(repositoryText, volume);
     const finished = { id: volume.id, runId: run.id, nowMs: clock.nowMs() };
-    const beforeShrinking = outcome.bytes < minBytes ? (record.beforeShrinking ?? lastBackup) : undefined;
+    const beforeShrinking = hasLostData(outcome, limits) ? (record.beforeShrinking ?? previous) : undefined;
     const warnings = [
       ...outcome.warnings,
       ...(beforeShrinking ? [shrinkingWarning(volume.name, beforeShrinking)] : []),
@@ -251,20 +263,20 @@ export class VolumeBackupController extends Controller {
 
   /**
    * Claims a repository before the volume's first backup to it. Rejects with `conflict` if it holds backups of another
-   * volume with the same name. Returns the size of the newest existing backup (0 if there is none, Infinity if the size
-   * is unknown), or undefined if the repository was already claimed.
+   * volume with the same name. Returns the complete backups that it has, or undefined if the repository was already
+   * claimed.
    */
-  async #claimRepository({ id, name }: Volume, target: Target): Promise<number | undefined> {
+  async #claimRepository({ id, name }: Volume, target: Target): Promise<readonly Snapshot[] | undefined> {
     const { queue } = this.context;
     const { repositoryText: repository } = target;
     const before = backupOf(queue.state, id);
     if (before.usedSettings?.repository === repository && ownsRepository(before, repository)) return undefined;
-    const complete = (await this.#input.restic.snapshots(target)).filter(({ isIncomplete }) => isIncomplete !== true);
+    const snapshots = await this.#input.restic.snapshots(target, { withSizes: true });
+    const complete = snapshots.filter(({ isIncomplete }) => isIncomplete !== true);
     const refusal = foreignBackupsRefusal(before, { volume: name, repository }, complete);
     if (refusal !== undefined) throw new DavitError("conflict", refusal, { kind: "backup_refused" });
-    const newest = complete.at(-1);
-    await queue.commit(claimRepository(id, repository, newest?.id));
-    return newest === undefined ? 0 : (newest.bytes ?? Infinity);
+    await queue.commit(claimRepository(id, repository, complete.at(-1)?.id));
+    return complete;
   }
 
   /**
@@ -321,6 +333,19 @@ export class VolumeBackupController extends Controller {
       secrets: backupSecrets(state, { name: source.volume, backup: source }, this.#input.unseal),
     };
   }
+}
+
+/**
+ * `existing` is set before the first backup to a repository. The newest snapshot there counts unless it is the volume's
+ * last backup, because a restored volume has no last backup yet.
+ */
+function previousBackupOf(
+  { lastBackup }: VolumeBackup,
+  existing: readonly Snapshot[] = [],
+): PreviousBackup | undefined {
+  const newest = existing.at(-1);
+  if (newest?.bytes === undefined || newest.id === lastBackup?.snapshot) return lastBackup;
+  return { snapshot: newest.id, atMs: newest.atMs, bytes: newest.bytes };
 }
 
 function failedBackupsOf(state: State, name: string): FailedBackups {

@@ -1,6 +1,7 @@
 // Derives facts from the failures of a volume's backups: which snapshots are incomplete, whether the repository is
 // damaged, and which failures still need attention. Pure.
 
+import { minUnchangedFilesOf } from "../model/data-history.ts";
 import type {
   BackupFailureCause,
   FailedBackups,
@@ -108,17 +109,38 @@ export function emptyVolumeRefusal(volume: string): string {
   return `the volume is empty, but its last backup is not, and empty backups could push that backup out of the repository. To get the data back, first look in davit volume ls: a second copy is kept as ${volume}.replaced-ID, may be newer than the backup, and can be brought back with 'davit volume use'. Otherwise: davit volume restore ${volume}. To back up the empty volume: davit volume backup ${volume} --force`;
 }
 
+/** What a new backup must have so that it may remove old ones. */
+export type RetentionLimits = { readonly minBytesForRetention: number; readonly minUnchangedFiles: number };
+
+/** The backup with which a new one is compared. */
+export type PreviousBackup = NonNullable<VolumeBackup["lastBackup"]>;
+
 /**
- * Returns the size below which a new backup must not remove old ones. A volume that was emptied and then written again
- * would otherwise push out the backups that have its data.
+ * Returns the limits below which a new backup must not remove old ones. A volume that was emptied and then written
+ * again would otherwise push out the backups that have its data. The size alone does not show that, because a database
+ * creates large files when it starts on an empty volume. A volume whose files were all rewritten before the previous
+ * backup too is judged by its size only.
  */
-export function minBytesForRetention({ run, lastBackup, beforeShrinking }: VolumeBackup): number {
-  if (run?.isForced === true) return 0;
-  return beforeShrinking === undefined ? (lastBackup?.bytes ?? 0) / 2 : Infinity;
+export function retentionLimits(
+  { run, beforeShrinking }: VolumeBackup,
+  previous: PreviousBackup | undefined,
+): RetentionLimits {
+  if (run?.isForced === true || previous === undefined) return { minBytesForRetention: 0, minUnchangedFiles: 0 };
+  return {
+    minBytesForRetention: beforeShrinking === undefined ? previous.bytes / 2 : Infinity,
+    minUnchangedFiles: previous.isRewritten === true ? 0 : minUnchangedFilesOf(previous.files ?? 0),
+  };
+}
+
+export function hasLostData(
+  { bytes, unchangedFiles = Infinity }: { readonly bytes: number; readonly unchangedFiles?: number },
+  { minBytesForRetention, minUnchangedFiles }: RetentionLimits,
+): boolean {
+  return bytes < minBytesForRetention || unchangedFiles < minUnchangedFiles;
 }
 
 export function shrinkingWarning(volume: string, { snapshot }: SnapshotSize): string {
-  return `old backups are not removed, because the volume lost more than half of its data after backup ${snapshot}. If data is missing, look for a newer copy in davit volume ls, or run davit volume restore ${volume} --snapshot ${snapshot}. If the data is right, run davit volume backup ${volume} --force`;
+  return `old backups are not removed, because most of the volume's data was deleted or rewritten after backup ${snapshot}. If data is missing, look for a newer copy in davit volume ls, or run davit volume restore ${volume} --snapshot ${snapshot}. If the data is right, run davit volume backup ${volume} --force`;
 }
 
 export function backupFailureCauseOf(failure: {

@@ -6,6 +6,9 @@
  * asks the user.
  */
 const MAX_SUPERSEDED_GENERATIONS = 100;
+const MIN_UNCHANGED_SHARE = 0.1;
+/** Many programs rewrite all of their few files in normal operation. */
+const MIN_FILES_FOR_REWRITE = 20;
 
 /**
  * A generation and its predecessors. A new generation begins whenever a volume's tasks switch to other data. That
@@ -81,4 +84,12 @@ export function isNewGeneration(history: DataHistory, assigned: Lineage | undefi
  */
 export function mayUseData(history: DataHistory, assigned: Lineage | undefined): boolean {
   return history.role === "primary" || isNewGeneration(history, assigned);
+}
+
+/**
+ * Returns how many of a volume's files must stay unchanged, so that a later copy or backup does not count as a loss of
+ * data. A program that initialises an emptied volume again creates files with the old names and similar sizes.
+ */
+export function minUnchangedFilesOf(files: number): number {
+  return files < MIN_FILES_FOR_REWRITE ? 0 : files * MIN_UNCHANGED_SHARE;
 }

@@ -122,6 +122,10 @@ export type VolumeBackup = {
     readonly snapshot: string;
     readonly bytes: number;
     readonly warnings?: readonly string[];
+    /** The number of regular files. Absent if the agent did not count them. */
+    readonly files?: number;
+    /** Set if nearly all files were deleted or rewritten between the backup before this one and this one. */
+    readonly isRewritten?: true;
   };
   /**
    * The last backup before the volume lost most of its data. While it is set, the retention policy removes nothing. A

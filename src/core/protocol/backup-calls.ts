@@ -43,6 +43,8 @@ export type SnapshotRequest = {
   readonly hooks: BackupHooks;
   /** If true, a volume whose files hold no data is refused with `conflict`. */
   readonly refuseIfEmpty: boolean;
+  /** The time of the previous backup. Files that were last modified before it count as unchanged. */
+  readonly previousAtMs?: number | undefined;
 };
 
 export type SnapshotResult = {
@@ -50,6 +52,9 @@ export type SnapshotResult = {
   readonly bytes: number;
   /** The number of bytes that were not yet in the repository. */
   readonly addedBytes: number;
+  /** The number of regular files, and how many of them are unchanged. Agents of davit 0.2.0 do not count them. */
+  readonly files?: number;
+  readonly unchangedFiles?: number;
   /** Names the files that are missing from the snapshot, if there are any. */
   readonly readFailure?: string;
   /** Parts of the settings that had no effect. */

@@ -111,6 +111,15 @@ test("a backup that is much smaller than the last one removes no old backup", as
   expect(hasForgotten()).toBe(false);
 });
 
+test("a backup removes no old backup if too few files are older than the previous backup", async () => {
+  host.sh(`touch -d @1000 ${DATA}/top`);
+  const options = { ...OPTIONS, previousAtMs: 2_000_000 };
+  const outcome = await restic.backUp(place, { ...options, minUnchangedFiles: 2 });
+  expect([outcome.files, outcome.unchangedFiles, hasForgotten()]).toEqual([3, 1, false]);
+  await restic.backUp(place, { ...options, minUnchangedFiles: 1 });
+  expect(hasForgotten()).toBe(true);
+});
+
 test("when restic reports an error without a reason for a file that still exists, the backup fails", async () => {
   const errors = ["_data/gone\nfor good", "_data/a"].map((item) => ({ error: {}, item }));
   await expect(backUp(errors)).rejects.toThrow("cannot read these files on n1: a. ");

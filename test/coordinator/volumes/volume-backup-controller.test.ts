@@ -33,6 +33,7 @@ class Scenario {
   readonly snapshots: Snapshot[] = [];
   refusesEmpty = false;
   volumeBytes = 5;
+  fileCounts: { readonly files?: number; readonly unchangedFiles?: number } = {};
   hasAppliedRetention = false;
   listingError = "unable to open config file";
   restoredFrom: BackupTarget | undefined;
@@ -64,14 +65,16 @@ class Scenario {
         create: async ({ repository }) => {
           if (repository.kind === "directory") this.repositories.add(repository.path);
         },
-        backUp: async ({ secrets }, { refuseIfEmpty, minBytesForRetention }) => {
+        backUp: async ({ secrets }, { refuseIfEmpty, minBytesForRetention, minUnchangedFiles = 0 }) => {
           this.snapshots.push({ id: `a${this.snapshots.length}`, atMs: this.clock.nowMs(), bytes: 5 });
           this.refusesEmpty = refuseIfEmpty;
-          this.hasAppliedRetention = this.volumeBytes >= minBytesForRetention;
+          this.hasAppliedRetention =
+            this.volumeBytes >= minBytesForRetention && (this.fileCounts.unchangedFiles ?? 0) >= minUnchangedFiles;
           await call("backup", secrets);
           return {
             snapshot: this.snapshots.at(-1)?.id ?? "",
             bytes: this.volumeBytes,
+            ...this.fileCounts,
             addedBytes: 5,
             warnings: [],
             notes: [],
@@ -254,8 +257,7 @@ test("after `volume forget --node` names a volume's current node, the volume cou
 
 test("after a volume has lost most of its data, no old backups of the volume are removed until the user agrees", async () => {
   const story = new Scenario([]);
-  const { volume } = story.shop.world.state;
-  for (const one of volume.values()) volume.set(one.id, { ...one, backup: { repository: "/mnt", keep: { last: 1 } } });
+  keepOnlyLastBackup(story);
   const backUp = async (bytes: number, options = {}): Promise<unknown> => {
     story.volumeBytes = bytes;
     await story.backUp(options);
@@ -264,6 +266,38 @@ test("after a volume has lost most of its data, no old backups of the volume are
   for (const bytes of [100, 60]) expect(await backUp(bytes)).toEqual([true, undefined]);
   for (const bytes of [5, 200]) expect(await backUp(bytes)).toEqual([false, expect.stringContaining("--snapshot a1")]);
   for (const options of [{ force: true }, {}]) expect(await backUp(5, options)).toEqual([true, undefined]);
+});
+
+function keepOnlyLastBackup({ shop }: Scenario): void {
+  const { volume } = shop.world.state;
+  for (const one of volume.values()) volume.set(one.id, { ...one, backup: { repository: "/mnt", keep: { last: 1 } } });
+}
+
+test("after nearly all files of a volume were rewritten, no old backups are removed until the user agrees, who is not asked again while that goes on", async () => {
+  const story = new Scenario([]);
+  keepOnlyLastBackup(story);
+  const backUp = async (unchangedFiles: number, options = {}): Promise<unknown> => {
+    story.fileCounts = { files: 100, unchangedFiles };
+    await story.backUp(options);
+    return [story.hasAppliedRetention, story.record.lastBackup?.warnings?.join()];
+  };
+  for (const count of [0, 10]) expect(await backUp(count)).toEqual([true, undefined]);
+  for (const count of [9, 100]) expect(await backUp(count)).toEqual([false, expect.stringContaining("--snapshot a1")]);
+  for (const options of [{ force: true }, {}]) expect(await backUp(0, options)).toEqual([true, undefined]);
+});
+
+test("the first backup of a restored volume removes no old backups if the volume has lost most of its data since the restore", async () => {
+  const story = volumeAfterMistake();
+  const { shop, worldOf } = story;
+  keepOnlyLastBackup(story);
+  expect(await story.backUp()).toContain("the volume is new");
+  shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: () => true }));
+  await story.run();
+  for (const { id } of shop.world.state.volumeTransfer.values()) shop.run(completeTransfer(id));
+  story.volumeBytes = 1;
+  expect(await story.backUp()).toBe("");
+  expect(story.hasAppliedRetention).toBe(false);
+  expect(story.record.lastBackup?.warnings?.join()).toContain("--snapshot 01d");
 });
 
 /** Sets the volume's repository as a deployment does, and returns the obstacles that are known a minute later. */

@@ -5,6 +5,7 @@ import { DAMAGE_ADVICE, failedSpanOf, isRepositoryDamage, PREVIOUS_DATA_WARNING 
 import { transferOf } from "../../facts/volume-transfers.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import { parseRepository, REPOSITORY_FORMS } from "../../model/backup-repository.ts";
+import { minUnchangedFilesOf } from "../../model/data-history.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
 import type { EventDraft, Volume } from "../../model/records.ts";
@@ -253,6 +254,9 @@ export type CompletedBackup = FinishedRun & {
   /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
   readonly untaggedSnapshotIds?: readonly string[];
   readonly beforeShrinking?: SnapshotSize | undefined;
+  readonly files?: number;
+  /** The number of files that have not changed since the previous backup. */
+  readonly unchangedFiles?: number;
 };
 
 /** Records a completed backup, even if another run was requested meanwhile. */
@@ -268,6 +272,8 @@ export function recordBackup(backup: CompletedBackup): Update {
     untaggedSnapshotIds = [],
     warnings = [],
     beforeShrinking,
+    files,
+    unchangedFiles = Infinity,
   } = backup;
   return (state) => {
     const {
@@ -280,12 +286,14 @@ export function recordBackup(backup: CompletedBackup): Update {
     } = withoutRun(backupOf(state, id), runId, "backup");
     const before =
       rest.usedSettings?.repository === usedSettings.repository ? rest : withoutRepositoryDamageFailures(rest);
+    const isRewritten = unchangedFiles < minUnchangedFilesOf(before.lastBackup?.files ?? 0);
+    const counts = { ...(files === undefined ? {} : { files }), ...(isRewritten && { isRewritten }) };
     const record = {
       ...before,
       ...(repositoryCheck && { repositoryCheck: { key: repositoryCheck.key, atMs: nowMs } }),
       ...(beforeShrinking && { beforeShrinking: { snapshot: beforeShrinking.snapshot, bytes: beforeShrinking.bytes } }),
       usedSettings,
-      lastBackup: { atMs: nowMs, snapshot, bytes, ...(warnings.length === 0 ? {} : { warnings }) },
+      lastBackup: { atMs: nowMs, snapshot, bytes, ...counts, ...(warnings.length === 0 ? {} : { warnings }) },
       ...(untaggedSnapshotIds.length === 0 ? {} : { untaggedSnapshotIds }),
     };
     const isDamaged = Object.values(before.lastFailures ?? {}).some(

@@ -24,7 +24,7 @@ const MAX_FILE_ERRORS = 100_000;
 
 export async function backUp(
   restic: Restic,
-  { volume, hooks, refuseIfEmpty }: SnapshotRequest,
+  { volume, hooks, refuseIfEmpty, previousAtMs = 0 }: SnapshotRequest,
 ): Promise<SnapshotResult> {
   const { host, access, signal } = restic;
   const path = await dataPathOf(restic, volume);
@@ -37,7 +37,25 @@ export async function backUp(
     },
   );
   await rememberSize(restic, result.snapshot, result.bytes);
-  return { ...result, ...remarks };
+  return { ...result, ...remarks, ...(await countFiles(path, previousAtMs)) };
+}
+
+/** Returns no counts if a folder cannot be read, because the snapshot's `readFailure` reports that. */
+async function countFiles(
+  path: string,
+  previousAtMs: number,
+): Promise<Pick<SnapshotResult, "files" | "unchangedFiles">> {
+  const total = { files: 0, unchangedFiles: 0 };
+  try {
+    for await (const { stats } of walk(path)) {
+      if (!stats.isFile()) continue;
+      total.files++;
+      if (stats.mtimeMs < previousAtMs) total.unchangedFiles++;
+    }
+    return total;
+  } catch {
+    return {};
+  }
 }
 
 export async function dataPathOf({ host }: Restic, volume: string): Promise<string> {

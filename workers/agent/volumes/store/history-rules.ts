@@ -10,6 +10,7 @@ import {
   isNewGeneration,
   type Lineage,
   mayUseData,
+  minUnchangedFilesOf,
   nextLineage,
 } from "../../../../src/core/model/data-history.ts";
 import { DavitError } from "../../../../src/core/model/errors.ts";
@@ -17,13 +18,6 @@ import type { ActivateRequest, AssignRoleRequest } from "../../../../src/core/pr
 import type { VolumeData } from "./history-files.ts";
 import type { DataComparison } from "./volume-disk.ts";
 
-/**
- * A program that initialises an emptied volume again creates files with the old names and similar sizes. So a copy also
- * counts as a loss if it leaves less than this share of the files unchanged. That rule needs a minimum number of files,
- * because many programs rewrite all of their few files in normal operation.
- */
-const MIN_UNCHANGED_SHARE = 0.1;
-const MIN_FILES_FOR_REWRITE = 20;
 /** Limits the kept replicas of a volume that shrinks regularly, such as a queue. They would fill the disk otherwise. */
 const MAX_KEPT_REPLICAS = 5;
 
@@ -148,7 +142,7 @@ export function isDisposable(
  */
 export function mustKeepReplica(comparison: DataComparison, keptSizes: readonly number[]): boolean {
   const { files, bytes, removedFiles, removedBytes, unchangedFiles } = comparison;
-  const isRewritten = files >= MIN_FILES_FOR_REWRITE && unchangedFiles < files * MIN_UNCHANGED_SHARE;
+  const isRewritten = unchangedFiles < minUnchangedFilesOf(files);
   const losesMost = removedFiles > files / 2 || removedBytes > bytes / 2 || isRewritten;
   return losesMost && keptSizes.filter((size) => size >= bytes / 2).length < MAX_KEPT_REPLICAS;
 }
