@@ -216,3 +216,52 @@ test("if the only other node has an old copy, `volume forget` starts the service
   await cli.run("volume", "prune", "--yes", "--detach", "--force");
   expect([state.volumeDeletion.size, state.volumePin.get(id)?.isForgotten]).toEqual([2, undefined]);
 });
+
+test("`volume prune` deletes nothing if the current data has become an old copy while it waited for the answer", async () => {
+  const { backend, client, id } = await serveShop();
+  const cli = new Harness({ client, answers: ["y"] });
+  const { state } = backend.model;
+  vi.spyOn(cli.asked, "push").mockImplementation(() => {
+    state.task.clear();
+    return state.volumePin.set(id, { id, nodeIds: [N2], createdOnNodeIds: [N2], staleNodeIds: [N1] }).size;
+  });
+  expect(await cli.run("volume", "prune", "--detach")).not.toBe(0);
+  expect(cli.stderr).toContain("the volumes have changed since they were listed");
+  expect(state.volumeDeletion.size).toBe(0);
+});
+
+test("`node rm --volumes` names the data that no running service uses, and refuses to delete what may be the last copy", async () => {
+  const { backend, client } = await serveShop();
+  await client("DELETE /v1/stacks/{name}", { name: "shop" });
+  backend.run(60_000);
+  const cli = new Harness({ client, answers: ["n", "n"] });
+  for (const node of ["n1", "n2"]) await cli.run("node", "rm", node, "--volumes");
+  expect(cli.stderr).toContain("the data of volume shop_data on n1 is deleted");
+  expect(cli.stderr).toContain("the old copy of shop_data on n2 is deleted");
+  backend.model.lose(N1);
+  backend.notifyChange();
+  expect(await cli.run("node", "rm", "n2", "--volumes", "--yes")).not.toBe(0);
+  expect(cli.stderr).toContain("it has a copy of shop_data: its current data is on n1, which does not answer");
+  expect(backend.model.state.node.size).toBe(2);
+});
+
+test("an import that may delete the previous data is refused on a node that has only an old copy", async () => {
+  const { backend, client, id } = await serveShop();
+  backend.model.state.volumePin.set(id, { id, nodeIds: [], staleNodeIds: [N1, N2], hasReplacedData: true });
+  const query = { node: "n2", deletePrevious: true, size: 1 };
+  await expect(client.importVolume("shop_data", query, (async function* () {})())).rejects.toThrow(
+    "would delete an old copy on n2",
+  );
+});
+
+test("after a promotion of the second copy of a volume that has started empty, `volume prune` still keeps the old data", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state, nowMs } = backend.model;
+  state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1], staleNodeIds: [N2], isForgotten: true });
+  state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: nowMs });
+  backend.model.lose(N1);
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", "promote", "shop_data"), cli.stderr).toBe(0);
+  await cli.run("volume", "prune", "--yes", "--detach");
+  expect(cli.stderr).toContain("it may have started empty");
+});

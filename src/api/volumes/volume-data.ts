@@ -16,7 +16,7 @@ import {
 } from "../../core/commands/volumes/volume-transfers.ts";
 import { recordEmptiedVolume } from "../../core/commands/volumes/volume-backups.ts";
 import { PREVIOUS_DATA_DELETED } from "../../core/facts/volume-backups.ts";
-import { staleDataNodesOf } from "../../core/facts/volume-replicas.ts";
+import { checkDeletesOnlyCurrentData, staleDataNodesOf } from "../../core/facts/volume-replicas.ts";
 import { checkNoRestore, NO_SPACE_REASON } from "../../core/facts/volume-transfers.ts";
 import { DavitError, isNoSpaceError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -229,6 +229,8 @@ async function receiveVolume(
   const input: ImportInput = { ...location, ref: requestedVolume.id, worldOf: worldOf(backend) };
   const { volume, node } = resolveImportTarget(backend.world().state, input);
   checkNoRestore(backend.world().state, volume, node.id, `cannot import ${volume.name}`);
+  if (upload.deletePrevious !== undefined)
+    checkDeletesOnlyCurrentData(backend.world().state, { volume, node }, `cannot import ${volume.name}`);
   const release = nodeStreamLimits.acquire(actor, node);
   const imported = await unpack(backend, node.id, volume, upload).finally(release);
   try {

@@ -4,9 +4,11 @@
 import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "../../client/client.ts";
 import type { NodeView } from "../../contract/nodes.ts";
+import { DavitError } from "../../core/model/errors.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { reportDetached } from "../poll.ts";
 import { nodeNames, oneRef } from "../refs.ts";
+import { unavailableDataReason } from "../volume/prune-selection.ts";
 import { findBoundVolumes, formatBoundVolumes, printSecondCopies } from "./bound-volumes.ts";
 
 type Flags = { readonly force: boolean; readonly volumes: boolean; readonly yes: boolean };
@@ -41,6 +43,7 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   }
   const node = await client("GET /v1/nodes/{ref}", { ref });
   const { id, name } = node;
+  if (options.volumes) await checkHasNoLastCopy(this, node);
   if (!yes && this.canPrompt && !(await confirmRemoval(this, node, options.volumes)))
     return printInfo(this, "nothing was changed");
   const abort = new AbortController();
@@ -62,6 +65,27 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   printResult(this, `removed ${name}`);
 }
 
+/** Throws `conflict` if the node has a second or old copy of a volume whose current data is not available. */
+async function checkHasNoLastCopy(context: CliContext, { name }: NodeView): Promise<void> {
+  const client = await context.client();
+  const [volumes, nodes] = [await client("GET /v1/volumes"), await client("GET /v1/nodes")];
+  for (const volume of volumes) {
+    const hasCopy =
+      volume.oldOn?.includes(name) === true || (volume.copy?.node === name && volume.copy.at !== undefined);
+    const reason = hasCopy
+      ? unavailableDataReason({ volumes, nodes, sizes: [], nowMs: context.nowMs() }, volume)
+      : undefined;
+    if (reason !== undefined)
+      throw new DavitError(
+        "conflict",
+        `cannot delete the volumes of ${name}: it has a copy of ${volume.name}: ${reason}`,
+        {
+          hint: "to remove the node and leave the data on its host, leave out --volumes",
+        },
+      );
+  }
+}
+
 /** Explains what happens to the node's data, and asks for confirmation. */
 async function confirmRemoval(context: CliContext, node: NodeView, withVolumes: boolean): Promise<boolean> {
   const localVolumes = await findBoundVolumes(context, node);
@@ -73,6 +97,15 @@ async function confirmRemoval(context: CliContext, node: NodeView, withVolumes: 
         : `these services stop until the host is added again, because their data is there: ${formatBoundVolumes(localVolumes)}`,
     );
     printInfo(context, `  to move the data first: davit node drain ${node.name} --move-volumes`);
+  }
+  if (withVolumes) {
+    const client = await context.client();
+    const listedIds = new Set(localVolumes.map(({ volume }) => volume.id));
+    for (const { id, name, nodes, oldOn, external } of await client("GET /v1/volumes")) {
+      if (external || listedIds.has(id)) continue;
+      if (nodes.includes(node.name)) printInfo(context, `the data of volume ${name} on ${node.name} is deleted`);
+      else if (oldOn?.includes(node.name)) printInfo(context, `the old copy of ${name} on ${node.name} is deleted`);
+    }
   }
   await printSecondCopies(context, node);
   return await askYesNo(context, `Remove ${node.name} (${node.address}) from the cluster?`);

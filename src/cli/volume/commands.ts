@@ -4,6 +4,7 @@
 import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "../../client/client.ts";
 import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
+import { DavitError } from "../../core/model/errors.ts";
 import {
   ALWAYS_JSON_FLAG,
   type CliContext,
@@ -21,7 +22,14 @@ import { renderTable } from "../render/table.ts";
 import { formatAge, formatBytes } from "../render/units.ts";
 import { renderBackup, volumeBackup, volumeRestore, volumeSnapshots } from "./backup.ts";
 import { volumeExport, volumeImport, volumeMove, waitForTransfer } from "./data.ts";
-import { isReady, type PruneFacts, type PruneSelection, selectForPrune, sizeWarning } from "./prune-selection.ts";
+import {
+  isReady,
+  isSameSelection,
+  type PruneFacts,
+  type PruneSelection,
+  selectForPrune,
+  sizeWarning,
+} from "./prune-selection.ts";
 import { volumeUse } from "./use.ts";
 import { DEFAULT_TIMEOUT_MS, WAIT_FLAGS } from "../wait.ts";
 
@@ -212,10 +220,9 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
   },
   async func({ all, force, yes, detach, timeout }) {
     const client = await this.client();
-    const [volumes, nodes] = [await client("GET /v1/volumes"), await client("GET /v1/nodes")];
-    const sizes = await listIfSupported(client("GET /v1/volume-sizes"));
-    const facts = { volumes, sizes, nodes, nowMs: this.nowMs() };
-    const { unused, withStaleData, notes } = selectForPrune(facts, { all, force });
+    const facts = await readPruneFacts(this);
+    const selection = selectForPrune(facts, { all, force });
+    const { unused, withStaleData, notes } = selection;
     for (const note of notes) printInfo(this, note);
     if (unused.length + withStaleData.length === 0) return printResult(this, "there is nothing to delete");
     printPruneList(this, facts, { unused, withStaleData });
@@ -224,12 +231,24 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
       !(await askConfirmation(this, "Delete this data?", "review the list, then run the command again with --yes"))
     )
       return printInfo(this, "nothing was changed");
+    // While the question was open, a node may have failed, or a promotion may have left a new old copy.
+    if (!yes && !isSameSelection(selection, selectForPrune(await readPruneFacts(this), { all, force })))
+      throw new DavitError("conflict", "nothing was deleted, because the volumes have changed since they were listed", {
+        hint: "run the command again",
+      });
     for (const { id } of withStaleData) await client("DELETE /v1/volumes/{ref}/old-copies", { ref: id });
     for (const { id } of unused) await client("DELETE /v1/volumes/{ref}", { ref: id, data: true });
     const names = new Set([...withStaleData, ...unused].map(({ name }) => name));
     if (!detach) await waitForDeletions(this, ({ volume }) => names.has(volume), timeout);
   },
 });
+
+async function readPruneFacts(context: CliContext): Promise<PruneFacts> {
+  const client = await context.client();
+  const sizes = await listIfSupported(client("GET /v1/volume-sizes"));
+  const [volumes, nodes] = [await client("GET /v1/volumes"), await client("GET /v1/nodes")];
+  return { volumes, sizes, nodes, nowMs: context.nowMs() };
+}
 
 function printPruneList(
   context: CliContext,

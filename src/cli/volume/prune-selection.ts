@@ -47,8 +47,15 @@ export function selectForPrune(facts: PruneFacts, { all, force }: PruneOptions):
   };
 }
 
+/** Whether `selection` deletes the same data as `listed`, and the volumes' current data is on the same nodes. */
+export function isSameSelection(listed: PruneSelection, selection: PruneSelection): boolean {
+  const keyOf = ({ unused, withStaleData }: PruneSelection): string =>
+    JSON.stringify([unused, withStaleData].map((volumes) => volumes.map(({ id, nodes, oldOn }) => [id, nodes, oldOn])));
+  return keyOf(listed) === keyOf(selection);
+}
+
 /** Returns a reason if the volume's current data is in doubt, in transfer, missing or unreachable. */
-function unavailableDataReason(facts: PruneFacts, volume: VolumeView): string | undefined {
+export function unavailableDataReason(facts: PruneFacts, volume: VolumeView): string | undefined {
   const { name, nodes, removedNodes = [], hold } = volume;
   if (hold !== undefined) return `${hold.reason}\n  ${hold.hint}`;
   if (volume.transfer !== undefined) return "a transfer of its data is in progress";
@@ -68,7 +75,7 @@ function emptiedDataReason({ volumes, nowMs }: PruneFacts, volume: VolumeView): 
   );
   const causes = [
     volume.nodes.length === 0 && "it has no current data",
-    volume.isForgotten === true && "it may have started empty after davit volume forget",
+    volume.isForgotten === true && "it may have started empty after davit volume forget or davit node rm --volumes",
     hasKeptCopy && "it has lost most of its data during the last day",
   ];
   const cause = causes.find((text) => text !== false);

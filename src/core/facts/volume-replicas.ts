@@ -1,8 +1,9 @@
 // Looks up volume replicas (second copies of a volume on another node), their lag, and stale data (outdated copies of a
 // volume that were left on a node). Pure.
 
+import { DavitError } from "../model/errors.ts";
 import type { NodeId, VolumeId } from "../model/ids.ts";
-import type { Volume } from "../model/records.ts";
+import type { Node, Volume } from "../model/records.ts";
 import type { VolumeReplica } from "../model/volume-replica.ts";
 import type { State } from "../model/world.ts";
 
@@ -23,6 +24,32 @@ export function staleDataNodesOf(state: State, { id }: Pick<Volume, "id">): read
   const { staleNodeIds = [] } = state.volumePin.get(id) ?? {};
   const replica = volumeReplicaOf(state, id);
   return replica === undefined ? staleNodeIds : staleNodeIds.filter((nodeId) => nodeId !== replica.nodeId);
+}
+
+/** Whether the node's data of this volume is stale data or the volume replica. */
+export function hasOnlyOtherCopy({ volumePin }: State, { id }: Volume, nodeId: NodeId): boolean {
+  const { nodeIds = [], staleNodeIds = [] } = volumePin.get(id) ?? {};
+  return staleNodeIds.includes(nodeId) && !nodeIds.includes(nodeId);
+}
+
+/**
+ * Throws `conflict` if `--delete-previous` of an import or a restore would delete another copy than the current data.
+ * After the loss of a node, that copy may be the newest data that is left.
+ */
+export function checkDeletesOnlyCurrentData(
+  state: State,
+  { volume, node }: { readonly volume: Volume; readonly node: Node },
+  prefix: string,
+): void {
+  if (!hasOnlyOtherCopy(state, volume, node.id)) return;
+  const copy = volumeReplicaOf(state, volume.id)?.nodeId === node.id ? "the second copy" : "an old copy";
+  throw new DavitError(
+    "conflict",
+    `${prefix}: --delete-previous would delete ${copy} on ${node.name}, which may have newer data`,
+    {
+      hint: `choose another node, or use that copy: davit volume use ${volume.name} --node ${node.name}. After that, --delete-previous may delete it`,
+    },
+  );
 }
 
 /** Returns the node that currently holds the primary data of the replicated volumes. */

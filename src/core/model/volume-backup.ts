@@ -36,6 +36,8 @@ export type BackupRun = {
   readonly isScheduled?: true;
   /** The node that has the data or is to receive it. If absent, the only node that has the data is used. */
   readonly nodeId?: NodeId;
+  /** For a restore: the node that had the volume's current data when the restore was requested. */
+  readonly replacedNodeId?: NodeId;
   /** For a restore: the id of the backup, or "latest". */
   readonly snapshot?: string;
   /** For a restore: the backups to read instead of the volume's own. */

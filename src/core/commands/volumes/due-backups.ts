@@ -154,8 +154,12 @@ export function backupReadiness(world: World, record: VolumeBackup, run: BackupR
   if (volume === undefined) return fail("the volume was removed");
   const uncopyable = uncopyableReason(volume);
   if (uncopyable !== undefined) return fail(`davit cannot copy the data: ${uncopyable}`);
-  const { nodeIds = [] } = state.volumePin.get(record.id) ?? {};
-  const [nodeId, ...otherNodeIds] = run.nodeId === undefined ? nodeIds : [run.nodeId];
+  const { nodeIds = [], staleNodeIds = [], isMissing } = state.volumePin.get(record.id) ?? {};
+  if (run.replacedNodeId !== undefined && !nodeIds.some((id) => id === run.replacedNodeId || id === run.nodeId))
+    return fail("the volume has changed to another node since the restore was requested");
+  // A move or a promotion can supersede the data on the run's node while the run waits.
+  const isSuperseded = run.kind !== "restore" && staleNodeIds.some((id) => id === run.nodeId && !nodeIds.includes(id));
+  const [nodeId, ...otherNodeIds] = run.nodeId === undefined || isSuperseded ? nodeIds : [run.nodeId];
   if (nodeId === undefined) return fail("no node has its data yet");
   if (otherNodeIds.length > 0) return fail(`it has separate data on each of ${nodeIds.length} nodes`);
   // A "hold" means that it is unclear which node has the newest data. A backup waits until the hold ends, because
@@ -164,6 +168,8 @@ export function backupReadiness(world: World, record: VolumeBackup, run: BackupR
   if (hold !== undefined && run.kind === "backup") return { kind: "wait", reason: hold.reason };
   if (transferOf(state, record.id) !== undefined)
     return { kind: "wait", reason: "a transfer of its data is in progress" };
+  if (run.kind === "backup" && isMissing === true)
+    return fail("its data is gone from its node: davit status shows how to get it back");
   if (run.kind === "backup") return repositoryReadiness(world, record, nodeId, "write");
   const readiness =
     run.source === undefined

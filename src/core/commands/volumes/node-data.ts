@@ -8,6 +8,7 @@ import { CLEANUP_TIMEOUT_MS, type RemovedNode } from "../../model/host-leftovers
 import type { Change, Node, SshAddress, Volume } from "../../model/records.ts";
 import type { VolumePin } from "../../model/volume-pin.ts";
 import type { State } from "../../model/world.ts";
+import { disownRepositories } from "./backup-ownership.ts";
 import { removeNodeFromDeletion, putDeletion } from "./volume-deletions.ts";
 
 /** The result of cleaning a node's host during its removal. */
@@ -54,7 +55,11 @@ export function nodeRemovalChanges(state: State, node: Node, removal: NodeRemova
   const deletions = [...state.volumeDeletion.values()].flatMap((deletion) =>
     removeNodeFromDeletion(deletion, node.id, ({ wasUsed }) => wasUsed === true && !removal.deleted.has(deletion.id)),
   );
-  const changes = [...pins, ...deletions];
+  // A volume whose data was deleted starts empty, so its new backups must not displace the existing ones.
+  const backups = volumesOnlyOn(state, node.id)
+    .filter(({ name, external }) => removal.deleted.has(name) && !external)
+    .flatMap((volume) => disownRepositories(state, volume.id));
+  const changes = [...pins, ...deletions, ...backups];
   const { id, name, address, hostKey, jump } = node;
   const cleanup = removal.isCleaned ? {} : { cleanup: { untilMs: nowMs + CLEANUP_TIMEOUT_MS } };
   const record: RemovedNode = { id, name, address, hostKey, jump, removedAtMs: nowMs, ...cleanup };
@@ -80,6 +85,7 @@ function removeNodeFromPin(
       nodeIds: pin.nodeIds.filter((other) => other !== id),
       createdOnNodeIds: (pin.createdOnNodeIds ?? []).filter((other) => other !== id),
       staleNodeIds,
+      ...(volume !== undefined && isOnlyOn(state, volume, pin, id) && { isForgotten: true }),
     }),
   ];
 }

@@ -148,7 +148,9 @@ function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOu
       nodeId,
       `${nodeId}-${nowMs}`,
     );
-    changeSet.change(putPin({ ...next, createdOnNodeIds: [nodeId] }));
+    // The replica of a volume that has started empty lacks the earlier contents too.
+    const isForgotten = pin.isForgotten === true && pin.nodeIds.length > 0 && replica.isAbandoned !== true;
+    changeSet.change(putPin({ ...next, createdOnNodeIds: [nodeId], ...(isForgotten && { isForgotten }) }));
     stopTasksOnOtherNodes(state, changeSet, volume, nodeId, nowMs);
     const { name } = volume;
     const lostNodeNames = pin.nodeIds.map((lostNodeId) => nodeName(state, lostNodeId)).join(", ");

@@ -2,6 +2,7 @@
 // result. A run is a stored record, so it survives a coordinator restart. `VolumeBackupController` executes it. Pure.
 
 import { DAMAGE_ADVICE, failedSpanOf, isRepositoryDamage, PREVIOUS_DATA_WARNING } from "../../facts/volume-backups.ts";
+import { checkDeletesOnlyCurrentData, hasOnlyOtherCopy } from "../../facts/volume-replicas.ts";
 import { transferOf } from "../../facts/volume-transfers.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import { parseRepository, REPOSITORY_FORMS } from "../../model/backup-repository.ts";
@@ -49,6 +50,10 @@ export function backUpVolume({ ref, repository, node: nodeRef, force, worldOf }:
     const { volume, node } = resolveDataSource(state, { ref, node: nodeRef, worldOf }, "back up");
     const before = backupOf(state, volume.id);
     const prefix = `cannot back up ${volume.name}`;
+    if (hasOnlyOtherCopy(state, volume, node.id))
+      throw new DavitError("conflict", `${prefix}: ${node.name} has only an old copy or the second copy`, {
+        hint: `leave out --node. To save that copy: davit volume export ${volume.name} --node ${node.name}`,
+      });
     if (repository !== undefined && parseRepository(repository) === undefined)
       throw new DavitError("invalid_input", `${prefix}: '${repository}' is not a valid backup repository`, {
         hint: `write one of ${REPOSITORY_FORMS}`,
@@ -161,9 +166,14 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
       importInput,
       "restore",
     );
-    const run = { kind: "restore", nodeId: target.node.id, snapshot, ...(source && { source }) } as const;
+    if (input.deletePrevious === true) checkDeletesOnlyCurrentData(state, target, prefix);
+    const replaced = primaryNodeId === "" ? {} : { replacedNodeId: primaryNodeId };
+    const run = { kind: "restore", nodeId: target.node.id, snapshot, ...replaced, ...(source && { source }) } as const;
+    // A restore that waits for a lost node would otherwise block the restore to another node.
+    const { run: activeRun, ...idle } = before;
+    const isStuck = activeRun?.nodeId !== undefined && !input.isConnected(activeRun.nodeId);
     return requestRun(
-      before,
+      isStuck && activeRun.kind === "restore" ? idle : before,
       volume,
       input.deletePrevious === true ? { ...run, mayDeletePrevious: true } : run,
       context,
@@ -194,7 +204,7 @@ const RUN_PRIORITY: Readonly<Record<BackupOperation, number>> = { verify: 0, bac
 function requestRun(
   before: VolumeBackup,
   volume: Volume,
-  run: Pick<BackupRun, "kind" | "nodeId" | "snapshot" | "source" | "isForced" | "mayDeletePrevious">,
+  run: Pick<BackupRun, "kind" | "nodeId" | "replacedNodeId" | "snapshot" | "source" | "isForced" | "mayDeletePrevious">,
   { nowMs, newId }: CommandContext,
 ): CommandOutcome<Volume> {
   const { run: activeRun } = before;

@@ -270,3 +270,74 @@ test("on a node with a davit 0.2.0 agent, a volume backup proceeds, but a volume
     reason: expect.stringContaining("davit upgrade"),
   });
 });
+
+/** Gives the other node a copy of the data. With `isCurrent`, that copy supersedes the data on the first node. */
+function copyToOtherNode(shop: ShopWithBackups, isCurrent = false): void {
+  const { id } = shop.pin ?? expect.fail("there is no pin");
+  const [current, stale] = isCurrent ? [shop.other, shop.dataNode] : [shop.dataNode, shop.other];
+  shop.world.state.volumePin.set(id, { id, nodeIds: [current], createdOnNodeIds: [current], staleNodeIds: [stale] });
+}
+
+function restore(
+  shop: ShopWithBackups,
+  options: { readonly node?: string; readonly deletePrevious?: true } = {},
+): void {
+  const { worldOf, isInContact: isConnected } = shop;
+  shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected, ...options }));
+}
+
+test("a backup that has waited for a move or a promotion reads the data on the new node", () => {
+  const shop = new ShopWithBackups();
+  shop.backUp();
+  copyToOtherNode(shop, true);
+  const run = shop.record.run ?? expect.fail("there is no run");
+  expect(backupReadiness(shop.world.world(), shop.record, run)).toMatchObject({ node: { id: shop.other } });
+});
+
+test("an old copy is not backed up, even if the user names its node", () => {
+  const shop = new ShopWithBackups();
+  copyToOtherNode(shop);
+  expect(() => shop.run(backUpVolume({ ref: "data", node: shop.other, worldOf: shop.worldOf }))).toThrow(
+    "has only an old copy or the second copy",
+  );
+});
+
+test("what is left of a volume that counts as gone is not backed up", () => {
+  const shop = new ShopWithBackups();
+  const pin = shop.pin ?? expect.fail("there is no pin");
+  shop.world.state.volumePin.set(pin.id, { ...pin, isMissing: true });
+  shop.backUp();
+  expect(shop.stage).toContain("fail: its data is gone");
+});
+
+test("a restore that has waited for a lost node fails if the volume has changed to another node meanwhile", () => {
+  const shop = new ShopWithBackups();
+  restore(shop);
+  expect(shop.stage).toBe("restore");
+  copyToOtherNode(shop, true);
+  expect(shop.stage).toContain("fail: the volume has changed to another node");
+});
+
+test("a restore that waits for a lost node gives way to a restore to another node", () => {
+  const shop = new ShopWithBackups();
+  restore(shop);
+  shop.world.lose(shop.dataNode);
+  restore(shop, { node: shop.other });
+  expect([shop.record.run?.nodeId, shop.stage]).toEqual([shop.other, "restore"]);
+});
+
+test("a restore with --delete-previous is refused on a node whose copy is not the current data", () => {
+  const shop = new ShopWithBackups();
+  copyToOtherNode(shop);
+  shop.world.lose(shop.dataNode);
+  expect(() => restore(shop, { node: shop.other, deletePrevious: true })).toThrow("would delete an old copy");
+});
+
+test("after a node was removed with a volume's data, the volume owns no backup repository, and its old copies count as all that is left", () => {
+  const shop = new ShopWithBackups();
+  shop.backUp();
+  shop.run(() => claimRepository(shop.record.id, "/mnt", undefined)(shop.world.state));
+  copyToOtherNode(shop);
+  shop.remove(shop.dataNode, ["data"]);
+  expect([shop.record.ownRepositories, shop.pin?.isForgotten]).toEqual([[], true]);
+});
