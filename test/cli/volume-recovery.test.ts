@@ -1,7 +1,11 @@
 // Tests the commands that choose which data a volume's services use, and what davit says about second copies.
 
 import { expect, test, vi } from "vitest";
-import { completeTransfer, nextTransferAction } from "../../src/core/commands/volumes/volume-transfers.ts";
+import {
+  completeTransfer,
+  importVolume,
+  nextTransferAction,
+} from "../../src/core/commands/volumes/volume-transfers.ts";
 import { clusterOf } from "../../src/core/facts/nodes.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId, type VolumeId } from "../../src/core/model/ids.ts";
@@ -264,4 +268,39 @@ test("after a promotion of the second copy of a volume that has started empty, `
   expect(await cli.run("volume", "promote", "shop_data"), cli.stderr).toBe(0);
   await cli.run("volume", "prune", "--yes", "--detach");
   expect(cli.stderr).toContain("it may have started empty");
+});
+
+test.each(["shop_data", "shop_data.replaced-1"])(
+  "new data that waits for a lost node is not put in place after the second copy was promoted (data for: %s)",
+  async (ref) => {
+    const { backend, client, id } = await serveShop();
+    const { state, nowMs } = backend.model;
+    state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: nowMs });
+    const [volume, replacedId] = [state.volume.get(id) ?? expect.fail("no volume"), asId<"volume">("replaced")];
+    state.volume.set(replacedId, {
+      ...volume,
+      id: replacedId,
+      name: "shop_data.replaced-1",
+      originalName: "shop_data",
+    });
+    state.volumePin.set(replacedId, { id: replacedId, nodeIds: [N1] });
+    if (ref === "shop_data") await backend.mutate(importVolume({ ref, worldOf: () => backend.world() }));
+    else await client("POST /v1/volumes/{ref}/use", { ref, body: {} });
+    const [transfer = expect.fail("no transfer")] = state.volumeTransfer.values();
+    backend.model.lose(N1);
+    expect(nextTransferAction(backend.world(), transfer)).toEqual({ kind: "wait" });
+    await client("POST /v1/volumes/{ref}/promote", { ref: id });
+    expect(nextTransferAction(backend.world(), transfer)).toMatchObject({ kind: "end" });
+  },
+);
+
+test("replaced data is brought back on another node than the one with the current data", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state } = backend.model;
+  const [volume, replacedId] = [state.volume.get(id) ?? expect.fail("no volume"), asId<"volume">("replaced")];
+  state.volume.set(replacedId, { ...volume, id: replacedId, name: "shop_data.replaced-1", originalName: "shop_data" });
+  state.volumePin.set(replacedId, { id: replacedId, nodeIds: [N2] });
+  await client("POST /v1/volumes/{ref}/use", { ref: replacedId, body: {} });
+  const [transfer = expect.fail("no transfer")] = state.volumeTransfer.values();
+  expect(nextTransferAction(backend.world(), transfer)).toEqual({ kind: "activate" });
 });

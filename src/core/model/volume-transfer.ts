@@ -18,6 +18,8 @@ export type VolumeTransfer = {
    * the volume that holds the old data. That volume is on the node `to`.
    */
   readonly sourceVolume?: string;
+  /** With `sourceVolume`: the node that had the volume's current data when the transfer was requested. */
+  readonly replacedNodeId?: NodeId;
   /** Set if the transfer puts an empty volume in the place of an old copy, for `davit volume forget`. */
   readonly isEmpty?: true;
   readonly startedAtMs: number;

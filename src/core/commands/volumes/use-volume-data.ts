@@ -142,6 +142,7 @@ function useReplacedData(
   if (hold !== undefined) throw new DavitError("conflict", `${prefix}: ${hold.reason}`, { hint: hold.hint });
   checkNoPendingDeletion(state, volume.name, node.id, prefix);
   const { id, name } = volume;
+  const [replacedNodeId] = state.volumePin.get(id)?.nodeIds ?? [];
   const changeSet = new ChangeSet();
   changeSet.change({
     op: "put",
@@ -153,6 +154,7 @@ function useReplacedData(
       startedAtMs: nowMs,
       isLocked: true,
       sourceVolume: replaced.name,
+      ...(replacedNodeId === undefined ? {} : { replacedNodeId }),
     },
   });
   const message = `volume ${name} gets the data of ${replaced.name} back on ${node.name}`;

@@ -300,6 +300,8 @@ export function nextTransferAction({ state, presence }: World, transfer: VolumeT
   if (volumeIds.some((id) => !state.volume.has(id))) return { kind: "end", reason: "ended: the volume was removed" };
   if (!state.node.has(to)) return { kind: "end", reason: "ended: the node was removed" };
   if (!volumeIds.every(isStillOnSource)) return { kind: "end", reason: "ended: the data was given up" };
+  if (from === undefined && volumeIds.some((id) => isUsedElsewhere(state, id, transfer)))
+    return { kind: "end", reason: "ended: the volume has changed to another node" };
   const disconnectedId = [to, ...(from === undefined ? [] : [from])].find((id) => presence.get(id) !== "ready");
   const reason =
     disconnectedId === undefined
@@ -313,6 +315,17 @@ export function nextTransferAction({ state, presence }: World, transfer: VolumeT
   // Wait while an old copy on the target node is being deleted, because the new data may need its disk space.
   if (isLocked !== true) return { kind: deletions.some(({ nodeId }) => nodeId === to) ? "wait" : "copy" };
   return { kind: isInUse(state, transfer) ? "wait" : "activate" };
+}
+
+/**
+ * Whether the volume has changed to another node while an import waited for its node, as in a promotion. Completing the
+ * import would then leave two nodes with current data, or set aside all that was written since.
+ */
+function isUsedElsewhere(state: State, id: VolumeId, { to, replacedNodeId }: VolumeTransfer): boolean {
+  const volume = state.volume.get(id);
+  const { nodeIds = [] } = state.volumePin.get(id) ?? {};
+  if (volume === undefined || nodeIds.length === 0 || isMountedGlobally(state, volume)) return false;
+  return !nodeIds.some((nodeId) => nodeId === to || nodeId === replacedNodeId);
 }
 
 type Update = (state: State) => CommandOutcome<void>;

@@ -278,7 +278,7 @@ function copyToOtherNode(shop: ShopWithBackups, isCurrent = false): void {
   shop.world.state.volumePin.set(id, { id, nodeIds: [current], createdOnNodeIds: [current], staleNodeIds: [stale] });
 }
 
-function restore(
+function requestRestore(
   shop: ShopWithBackups,
   options: { readonly node?: string; readonly deletePrevious?: true } = {},
 ): void {
@@ -312,7 +312,7 @@ test("what is left of a volume that counts as gone is not backed up", () => {
 
 test("a restore that has waited for a lost node fails if the volume has changed to another node meanwhile", () => {
   const shop = new ShopWithBackups();
-  restore(shop);
+  requestRestore(shop);
   expect(shop.stage).toBe("restore");
   copyToOtherNode(shop, true);
   expect(shop.stage).toContain("fail: the volume has changed to another node");
@@ -320,9 +320,9 @@ test("a restore that has waited for a lost node fails if the volume has changed 
 
 test("a restore that waits for a lost node gives way to a restore to another node", () => {
   const shop = new ShopWithBackups();
-  restore(shop);
+  requestRestore(shop);
   shop.world.lose(shop.dataNode);
-  restore(shop, { node: shop.other });
+  requestRestore(shop, { node: shop.other });
   expect([shop.record.run?.nodeId, shop.stage]).toEqual([shop.other, "restore"]);
 });
 
@@ -330,7 +330,7 @@ test("a restore with --delete-previous is refused on a node whose copy is not th
   const shop = new ShopWithBackups();
   copyToOtherNode(shop);
   shop.world.lose(shop.dataNode);
-  expect(() => restore(shop, { node: shop.other, deletePrevious: true })).toThrow("would delete an old copy");
+  expect(() => requestRestore(shop, { node: shop.other, deletePrevious: true })).toThrow("would delete an old copy");
 });
 
 test("after a node was removed with a volume's data, the volume owns no backup repository, and its old copies count as all that is left", () => {
