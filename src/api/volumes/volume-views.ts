@@ -200,6 +200,8 @@ function deletionDelayReason(world: World, volume: string, target: PendingDataDe
       return "the node was removed: the data is deleted when the host joins again";
     case "down":
       return NODE_DOWN_REASON;
+    case "last copy":
+      return "the node with the current data does not answer, so this copy may be all that is left";
     case "used":
       return "";
     case undefined:

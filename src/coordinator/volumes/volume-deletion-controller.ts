@@ -1,10 +1,12 @@
 // Deletes the data of removed volumes from nodes. A deletion waits until no task uses the data and the node is
-// reachable. Failures are retried with backoff for as long as the node exists.
+// reachable. Failures are retried with backoff for as long as the node exists. An old copy stays if it has become
+// the last one meanwhile.
 
 import {
   recordDataDeleted,
   recordDeletionFailure,
   deletionBlocker,
+  keepLastCopy,
 } from "../../core/commands/volumes/volume-deletions.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -32,10 +34,21 @@ export class VolumeDeletionController extends Controller {
   protected override reconcile(): NextRunMs {
     const { queue, worldOf } = this.context;
     for (const { id: volume, targets } of queue.state.volumeDeletion.values()) {
-      for (const target of targets)
-        if (deletionBlocker(worldOf(queue.state), volume, target) === undefined)
-          this.jobs.run(`${target.nodeId}/${volume}`, () => this.#delete(volume, target));
+      for (const target of targets) {
+        const world = worldOf(queue.state);
+        const blocker = deletionBlocker(world, volume, target);
+        const key = `${target.nodeId}/${volume}`;
+        if (blocker === undefined) this.jobs.run(key, () => this.#delete(volume, target));
+        else if (blocker === "last copy" && keepLastCopy(world, volume, target.nodeId).changes.length > 0)
+          this.jobs.run(key, () => this.#keep(volume, target.nodeId));
+      }
     }
+    return undefined;
+  }
+
+  async #keep(volume: string, nodeId: NodeId): Promise<undefined> {
+    const { queue, worldOf } = this.context;
+    await queue.commit((state) => keepLastCopy(worldOf(state), volume, nodeId));
     return undefined;
   }
 

@@ -3,7 +3,9 @@
 
 import { expect, test } from "vitest";
 import { VolumeDeletionController } from "../../../src/coordinator/volumes/volume-deletion-controller.ts";
+import { removeStaleData } from "../../../src/core/commands/volumes/volumes.ts";
 import { asId } from "../../../src/core/model/ids.ts";
+import { Shop } from "../../core/commands/shop-with-data.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
 import { FakeClock, settle } from "../../fakes/fake-clock.ts";
 import { WorldModel } from "../../fakes/world-model.ts";
@@ -58,5 +60,21 @@ test("a failed deletion of volume data is retried with backoff, and its reason i
   isHeld = false;
   await clock.advance(MINUTE_MS);
   expect(model.state.volumeDeletion.size).toBe(0);
+  deletions.stop();
+});
+
+test("a pruned old copy is not deleted if its node returns after the current data has been lost", async () => {
+  const shop = new Shop();
+  shop.world.lose(shop.dataNode);
+  shop.forget(shop.other);
+  shop.run(removeStaleData("data"));
+  shop.world.lose(shop.other);
+  shop.world.reconnect(shop.dataNode);
+  const context = controllerContext(new FakeClock(), shop.world);
+  const deletions = new VolumeDeletionController(context, { deleteOn: () => expect.fail("the copy is deleted") });
+  deletions.start();
+  await settle();
+  expect(context.events.map(({ message }) => message)).toEqual([expect.stringContaining("is not deleted")]);
+  expect(shop.pin?.staleNodeIds).toEqual([shop.dataNode]);
   deletions.stop();
 });

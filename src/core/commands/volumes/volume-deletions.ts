@@ -5,6 +5,7 @@ import { DavitError } from "../../model/errors.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { PendingDataDeletion, VolumeDeletion } from "../../model/host-leftovers.ts";
 import type { Change, Volume } from "../../model/records.ts";
+import type { VolumePin } from "../../model/volume-pin.ts";
 import type { State, World } from "../../model/world.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
@@ -158,15 +159,64 @@ export function volumeExists(state: State, name: string): boolean {
   return [...state.volume.values()].some((volume) => volume.name === name);
 }
 
-/** Returns the reason why the data on a node cannot be deleted yet, or undefined if it can. */
+/**
+ * Returns the reason why the data on a node cannot be deleted yet, or undefined if it can. "last copy" means that the
+ * data is an old copy of a volume whose current data is not available.
+ */
 export function deletionBlocker(
   { state, presence }: Pick<World, "state" | "presence">,
   volume: string,
   { nodeId }: PendingDataDeletion,
-): "removed" | "down" | "used" | undefined {
+): "removed" | "down" | "last copy" | "used" | undefined {
   if (!state.node.has(nodeId)) return "removed";
   if (presence.get(nodeId) !== "ready") return "down";
+  if (pinWithoutCurrentData(state, volume, nodeId, (id) => presence.get(id) !== "ready") !== undefined)
+    return "last copy";
   return isUsedByTask(state, volume, nodeId) ? "used" : undefined;
+}
+
+/**
+ * Returns the volume's pin if an old copy on the node is to be deleted, and the current data is gone or only on nodes
+ * that are away. A volume that was created after the request does not count: the data belongs to an earlier one.
+ */
+function pinWithoutCurrentData(
+  state: State,
+  name: string,
+  nodeId: NodeId,
+  isAway: (id: NodeId) => boolean,
+): VolumePin | undefined {
+  const deletion = state.volumeDeletion.get(name);
+  if (deletion?.targets.some((target) => target.nodeId === nodeId && target.wasUsed === true) !== true)
+    return undefined;
+  const volume = [...state.volume.values()].find((candidate) => candidate.name === name);
+  const pin = volume && volume.createdAtMs < deletion.requestedAtMs ? state.volumePin.get(volume.id) : undefined;
+  if (pin === undefined || pin.nodeIds.length === 0 || pin.nodeIds.includes(nodeId)) return undefined;
+  return pin.isMissing === true || pin.nodeIds.every(isAway) ? pin : undefined;
+}
+
+/**
+ * Cancels the deletion of an old copy if the volume's current data has been lost since the request. That happens when
+ * a deletion waits for a node that is down. The data is then listed as an old copy again.
+ */
+export function keepLastCopy(
+  { state, presence }: Pick<World, "state" | "presence">,
+  volume: string,
+  nodeId: NodeId,
+): CommandOutcome<void> {
+  const isLost = (id: NodeId): boolean => !state.node.has(id) || presence.get(id) === "lost";
+  const pin = pinWithoutCurrentData(state, volume, nodeId, isLost);
+  const deletion = state.volumeDeletion.get(volume);
+  if (pin === undefined || deletion === undefined) return unchanged(undefined);
+  const changeSet = new ChangeSet();
+  for (const change of removeNodeFromDeletion(deletion, nodeId)) changeSet.change(change);
+  const staleNodeIds = [...new Set([...(pin.staleNodeIds ?? []), nodeId])];
+  changeSet.change({ op: "put", kind: "volumePin", record: { ...pin, staleNodeIds } });
+  changeSet.event({
+    type: "volume.data_kept",
+    subject: { kind: "volume", id: pin.id, name: volume },
+    message: `the old copy of volume ${volume} on ${nodeName(state, nodeId)} is not deleted, because the current data has been lost since the request`,
+  });
+  return changeSet.finish(undefined);
 }
 
 function isUsedByTask(state: State, volume: string, nodeId: NodeId): boolean {

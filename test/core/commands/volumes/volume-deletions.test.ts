@@ -8,6 +8,7 @@ import {
   recordDataDeleted,
   recordDeletionFailure,
   deletionBlocker,
+  keepLastCopy,
 } from "../../../../src/core/commands/volumes/volume-deletions.ts";
 import type { PendingDataDeletion } from "../../../../src/core/model/host-leftovers.ts";
 import { recoverData } from "../../../../src/core/commands/volumes/node-data.ts";
@@ -200,4 +201,62 @@ test("while a volume's data is being deleted on a node, the volume cannot be pin
   expect(() => shop.forget(shop.dataNode)).toThrow(reason);
   const upload = importVolume({ ref: "data", node: shop.dataNode, worldOf: () => shop.world.world() });
   expect(() => shop.run(upload)).toThrow(reason);
+});
+
+describe("an old copy that was pruned while its node was down", () => {
+  function shopWithReturnedNode() {
+    const shop = new Shop();
+    shop.world.lose(shop.dataNode);
+    shop.forget(shop.other);
+    shop.run(removeStaleData("data"));
+    shop.world.reconnect(shop.dataNode);
+    shop.settle();
+    shop.settle();
+    const blocker = () => deletionBlocker(shop.world.world(), "data", { nodeId: shop.dataNode });
+    const keep = () => shop.run(() => keepLastCopy(shop.world.world(), "data", shop.dataNode));
+    return { shop, blocker, keep };
+  }
+
+  test("the copy is deleted if the node with the current data answers", () => {
+    const { shop, blocker, keep } = shopWithReturnedNode();
+    keep();
+    expect([blocker(), copiesOf(shop).length]).toEqual([undefined, 1]);
+  });
+
+  test("the deletion waits while davit does not know whether the node with the current data is alive", () => {
+    const { shop, blocker, keep } = shopWithReturnedNode();
+    shop.world.presence.set(shop.other, "silent");
+    keep();
+    expect([blocker(), copiesOf(shop).length]).toEqual(["last copy", 1]);
+  });
+
+  test("the copy is kept and listed again if the node with the current data is lost", () => {
+    const { shop, keep } = shopWithReturnedNode();
+    shop.world.lose(shop.other);
+    keep();
+    expect([copiesOf(shop), shop.pin?.staleNodeIds]).toEqual([[], [shop.dataNode]]);
+  });
+
+  test("the copy is kept and listed again if the current data was deleted outside davit", () => {
+    const { shop, keep } = shopWithReturnedNode();
+    const pin = shop.pin ?? expect.fail("the volume has no node");
+    shop.world.state.volumePin.set(pin.id, { ...pin, isMissing: true });
+    keep();
+    expect([copiesOf(shop), shop.pin?.staleNodeIds]).toEqual([[], [shop.dataNode]]);
+  });
+});
+
+test("the data of a removed volume is deleted even if a new volume with its name has lost its node", () => {
+  const shop = new Shop();
+  shop.world.lose(shop.dataNode);
+  shop.run(REMOVE);
+  shop.run(recordDataDeleted("data", shop.other, false));
+  shop.settle();
+  shop.deploy();
+  expect(shop.place).toBe(shop.other);
+  shop.world.reconnect(shop.dataNode);
+  shop.settle();
+  shop.settle();
+  shop.world.lose(shop.other);
+  expect(deletionBlocker(shop.world.world(), "data", { nodeId: shop.dataNode })).toBeUndefined();
 });
