@@ -8,6 +8,8 @@ export default defineConfig({
     ...lab.test,
     include: ["test/lab/kernel/*.test.ts"],
     globalSetup: ["test/lab/kernel/global-setup.ts"],
+    // Each emulated host needs a whole core.
+    maxWorkers: 1,
     bail: 1,
     testTimeout: 3_600_000,
     hookTimeout: 3_600_000,

@@ -22,6 +22,14 @@ const FIRST_RETRY_MS = 500;
 const MAX_RETRY_MS = 4_000;
 /** Interval for reconciling without a change, because another program may have changed the host's rules. */
 const RECHECK_INTERVAL_MS = 30_000;
+/**
+ * After a pass, the driver pauses at least this many times as long as the pass took, unless something changes. The agent
+ * has priority over Docker and containers, so on a very slow host its checks and retries would leave them no processor.
+ */
+const PAUSE_FACTOR = 10;
+const MAX_PAUSE_MS = 120_000;
+/** The same limit for retries. It is lower, because a pass that fails may just have waited for a timeout. */
+const MAX_RETRY_PAUSE_MS = 20_000;
 /** A controller that takes longer than this is reported as not finished yet. */
 export const SLOW_CONTROLLER_MS = 5_000;
 
@@ -108,6 +116,7 @@ class NetworkDriver {
 
   async #run(): Promise<number> {
     const input = this.#context.input();
+    const startedMs = this.#context.clock.bootMs();
     if (input !== undefined) {
       this.#watches ??= this.#context.controllers.flatMap((controller) => controller.watch?.(() => this.wake()) ?? []);
       if (await this.#applyAll(input)) this.#markApplied(input);
@@ -117,7 +126,8 @@ class NetworkDriver {
     const isHealthy = this.#problems.size === 0;
     const waitMs = isHealthy ? RECHECK_INTERVAL_MS : this.#retryMs;
     this.#retryMs = isHealthy ? FIRST_RETRY_MS : Math.min(this.#retryMs * 2, MAX_RETRY_MS);
-    return waitMs;
+    const tookMs = this.#context.clock.bootMs() - startedMs;
+    return Math.max(waitMs, Math.min(PAUSE_FACTOR * tookMs, isHealthy ? MAX_PAUSE_MS : MAX_RETRY_PAUSE_MS));
   }
 
   /** Runs every controller. Returns true if all of them applied this view or a newer one. */
