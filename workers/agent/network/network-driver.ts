@@ -23,13 +23,11 @@ const MAX_RETRY_MS = 4_000;
 /** Interval for reconciling without a change, because another program may have changed the host's rules. */
 const RECHECK_INTERVAL_MS = 30_000;
 /**
- * After a pass, the driver pauses at least this many times as long as the pass took, unless something changes. The agent
- * has priority over Docker and containers, so on a very slow host its checks and retries would leave them no processor.
+ * After a pass, the driver pauses at least `factor` times as long as the pass took, up to `maxMs`, unless something
+ * changes. The agent has priority over Docker and containers, so on a very slow host its checks would leave them no
+ * processor time. A retry comes sooner, because tasks may be waiting for it.
  */
-const PAUSE_FACTOR = 10;
-const MAX_PAUSE_MS = 120_000;
-/** The same limit for retries. It is lower, because a pass that fails may just have waited for a timeout. */
-const MAX_RETRY_PAUSE_MS = 20_000;
+const PAUSE = { recheck: { factor: 10, maxMs: 120_000 }, retry: { factor: 2, maxMs: 20_000 } } as const;
 /** A controller that takes longer than this is reported as not finished yet. */
 export const SLOW_CONTROLLER_MS = 5_000;
 
@@ -127,7 +125,8 @@ class NetworkDriver {
     const waitMs = isHealthy ? RECHECK_INTERVAL_MS : this.#retryMs;
     this.#retryMs = isHealthy ? FIRST_RETRY_MS : Math.min(this.#retryMs * 2, MAX_RETRY_MS);
     const tookMs = this.#context.clock.bootMs() - startedMs;
-    return Math.max(waitMs, Math.min(PAUSE_FACTOR * tookMs, isHealthy ? MAX_PAUSE_MS : MAX_RETRY_PAUSE_MS));
+    const { factor, maxMs } = isHealthy ? PAUSE.recheck : PAUSE.retry;
+    return Math.max(waitMs, Math.min(factor * tookMs, maxMs));
   }
 
   /** Runs every controller. Returns true if all of them applied this view or a newer one. */
