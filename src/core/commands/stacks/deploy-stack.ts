@@ -22,6 +22,7 @@ import { withStoredImage } from "../images.ts";
 import { resolvingMissing } from "../restore.ts";
 import { createAddressAllocator } from "../service-address.ts";
 import { assignPublishedPorts } from "../published-ports.ts";
+import { checkGlobalVolumes } from "../checks/check-global-volumes.ts";
 import type { IncomingSecret } from "../checks/check-secrets.ts";
 import { deploySecrets, resolveSecrets, storeSecret } from "./stack-secrets.ts";
 import type { DeployContext } from "./deployment.ts";
@@ -47,6 +48,7 @@ export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret
     checkRoutes(state, spec);
     const deploy = beginDeployment(state, context, spec, spec.services, servicesToRestart);
     deploy.warnings.push(...deployWarnings(state, spec));
+    deploy.warnings.push(...checkSharedVolumes(state, spec, spec.services));
     deploySecrets(deploy, spec.services, secrets);
     for (const network of spec.networks) deployNetwork(deploy, network);
     for (const volume of spec.volumes) deployVolume(deploy, volume);
@@ -77,7 +79,7 @@ export function deployPartOfStack(desired: StackSpec, secrets: readonly Incoming
     checkPartOfStack(spec, otherServices, specsOutside(state, spec.name), context);
     checkRoutes(state, spec);
     const deploy = beginDeployment(state, context, spec, allServices, new Set());
-    deploy.warnings.push(...serviceWarnings(state, spec.services));
+    deploy.warnings.push(...serviceWarnings(state, spec.services), ...checkSharedVolumes(state, spec, allServices));
     deploy.steps.push(...secrets.map((secret) => storeSecret(state, secret, spec.name, context, deploy.changeSet)));
     for (const network of spec.networks) deployNetwork(deploy, network);
     for (const volume of spec.volumes) deployVolume(deploy, volume);
@@ -126,6 +128,11 @@ export function prepareOneOff(desired: StackSpec, secrets: readonly IncomingSecr
     for (const volume of spec.volumes) deployVolume(targetFor(state.volume.values(), volume.name), volume);
     return deploy.changeSet.finish(service);
   };
+}
+
+function checkSharedVolumes(state: State, spec: StackSpec, stackServices: readonly ServiceSpec[]): readonly string[] {
+  const services = [...stackServices, ...specsOutside(state, spec.name)];
+  return spec.services.flatMap((service) => checkGlobalVolumes(state, service, services, spec.volumes));
 }
 
 function checkRoutes(state: State, { name, services }: StackSpec): void {
