@@ -50,6 +50,15 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
   if (isOwnedByAnother(existing, spec) && existing.isUnclaimed !== true)
     throw nameTakenError("volume", spec.name, existing.stack);
   checkSettingsOwner(deploy, existing, spec);
+  // The tasks would get a new, empty volume under this name, which davit does not track.
+  if (spec.external && existing.perReplica === true)
+    throw new DavitError(
+      "conflict",
+      `cannot deploy ${deploy.stack}: volume ${spec.name} exists once for each replica`,
+      {
+        hint: `name the volume of one replica, such as ${spec.name}.1`,
+      },
+    );
   const next = desiredVolume(deploy.state, deploy.stack, existing, spec);
   const { index: _index, settingsStack: previousSettingsOwner, ...before } = existing;
   const { settingsStack: settingsOwner, ...after } = next;
