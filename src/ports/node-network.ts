@@ -65,7 +65,10 @@ export interface NetworkController {
 
 /** Counts a container's open connections in the kernel, so that a task without connections can stop without waiting. */
 export interface ConnectionCounter {
-  /** Returns the number of established connections to this address from other addresses. */
+  /**
+   * Returns the number of connections from other addresses that a stop of the container at this address should wait
+   * for: open ones, and after heavy traffic also those that have just closed.
+   */
   countOpenTo(address: string): Promise<number>;
   /**
    * Deletes the kernel's remaining connection entries for this address. It is called after the container with that

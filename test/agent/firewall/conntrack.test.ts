@@ -79,6 +79,35 @@ describe("connection tracking", () => {
     expect(await new Conntrack(run).countOpenTo("10.210.1.10")).toBe(1);
   });
 
+  /** Lists closed connections to 10.210.1.10. `to` is the address that the client called. */
+  const closed = (count: number, { client = "192.0.2.9", to = "192.0.2.1", state = "TIME_WAIT" } = {}): string[] =>
+    Array.from(
+      { length: count },
+      (_, at) =>
+        `tcp      6 4 ${state} src=${client} dst=${to} sport=${40_000 + at} dport=8000 src=10.210.1.10 dst=${client} sport=8080 dport=${40_000 + at} [ASSURED] mark=65536 use=1`,
+    );
+
+  /** Counts the open connections of 10.210.1.10 once for each listing, in order. */
+  async function countsOf(...listings: readonly (readonly string[])[]): Promise<readonly number[]> {
+    let stdout = "";
+    const table = new Conntrack(() => Promise.resolve({ exitCode: 0, stdout, stderr: "" }));
+    const counts: number[] = [];
+    for (const listing of listings) {
+      stdout = listing.join("\n");
+      counts.push(await table.countOpenTo("10.210.1.10"));
+    }
+    return counts;
+  }
+
+  test("the closed connections of a busy client count as open until the last one has expired, because Docker would delete them", async () => {
+    expect(await countsOf(closed(51), closed(1, { state: "CLOSE" }), [], closed(1))).toEqual([51, 1, 0, 0]);
+  });
+
+  test("closed connections do not count as open if each client had few, or if they went to the container's own address", async () => {
+    const fewEach = [...closed(50), ...closed(50, { client: "192.0.2.8" })];
+    expect(await countsOf(fewEach, closed(500, { to: "10.210.1.10" }))).toEqual([0, 0]);
+  });
+
   test("an endpoint counts as stale when it still has UDP connections but no service routes to it any more", () => {
     const connections = parseConnections(LISTING);
     const here = (standing: "in" | "out") =>
@@ -150,7 +179,8 @@ describe("connection tracking", () => {
   });
 
   test("releasing a task's IP address deletes no conntrack entry when all of its connections are already closed", async () => {
-    const { run, calls } = fakeConntrack({ exitCode: 0, stdout: LISTING.split("\n")[1] ?? "" });
+    const stdout = [...closed(1), ...closed(1, { state: "CLOSE" })].join("\n");
+    const { run, calls } = fakeConntrack({ exitCode: 0, stdout });
     await new Conntrack(run).deleteConnections("10.210.1.10");
     expect(calls.filter((call) => call.includes("-D"))).toEqual([]);
   });

@@ -27,7 +27,7 @@ class FakeHost implements FirewallHost {
   portsWithoutHairpin = 0;
   chain = "-N DOCKER-USER\n";
   bridgeChain: string | undefined;
-  timeWaitFault: string | undefined;
+  timeoutFault: string | undefined;
   onChange: () => void = () => undefined;
 
   load(rules: string): Promise<string | undefined> {
@@ -64,7 +64,7 @@ class FakeHost implements FirewallHost {
     this.portsWithoutHairpin = 0;
     return Promise.resolve();
   }
-  shortenTimeWait = (): Promise<string | undefined> => Promise.resolve(this.timeWaitFault);
+  shortenClosedTimeouts = (): Promise<string | undefined> => Promise.resolve(this.timeoutFault);
   forwardChain = "";
   readForwardChains = (): Promise<ReadonlyMap<string, string>> =>
     Promise.resolve(new Map([["inet filter forward", this.forwardChain]]));
@@ -101,8 +101,10 @@ const log: Log = {
 let flows = "";
 let asked: string[] = [];
 let isProgramBroken = false;
+let onDeletion: (() => void) | undefined;
 const conntrack = new Conntrack((argv) => {
   asked.push(argv.slice(1).join(" "));
+  if (argv[1] === "-D") onDeletion?.();
   if (isProgramBroken) return Promise.resolve({ exitCode: 127, stdout: "", stderr: "spawn conntrack ENOENT" });
   const protocol = argv[argv.indexOf("-p") + 1];
   const isOfState = !argv.includes("--state") || flows.includes(" SYN_SENT ");
@@ -133,6 +135,7 @@ beforeEach(() => {
   clock = new FakeClock();
   flows = "";
   asked = [];
+  onDeletion = undefined;
   isProgramBroken = false;
   portLoads = [];
   ports = new Map();
@@ -358,6 +361,23 @@ describe("cleanup of tracked connections", () => {
     ]);
   });
 
+  test("the firewall drops the answer to a connection attempt while it deletes the attempt, and no longer, even if the deletion fails", async () => {
+    await part.apply(viewWith("10.210.1.10", "10.210.2.10"));
+    await settle();
+    flows = attempt(5_000);
+    const applied = part.apply(viewWith("10.210.2.10"));
+    await settle();
+    let loadAtDeletion: string | undefined;
+    onDeletion = () => {
+      loadAtDeletion = host.loads.at(-1);
+      isProgramBroken = true;
+    };
+    await clock.advance(250);
+    await applied;
+    const element = "element ip davit abandoned { 10.210.1.10 . 80 . 192.0.2.9 . 5000 }\n";
+    expect([loadAtDeletion, host.loads.at(-1)]).toEqual([`add ${element}`, `delete ${element}`]);
+  });
+
   test("when conntrack fails, the firewall still applies the new rules and logs a warning", async () => {
     await part.apply(viewWith("10.210.1.10", "10.210.2.10"));
     await settle();
@@ -370,7 +390,9 @@ describe("cleanup of tracked connections", () => {
   });
 
   test("when a task's IP address is released, the firewall deletes its open connections, because another task may get that address", async () => {
-    flows = ["ESTABLISHED", "TIME_WAIT"].map((state) => toFirst.replace("udp 17 29", `tcp 6 29 ${state}`)).join("");
+    flows = ["ESTABLISHED", "TIME_WAIT", "CLOSE"]
+      .map((state) => toFirst.replace("udp 17 29", `tcp 6 29 ${state}`))
+      .join("");
     await part.apply(viewWith("10.210.1.10", "10.210.2.10"));
     await part.apply(viewWith("10.210.2.10"));
     await settle();
@@ -400,12 +422,12 @@ test("when a node leaves the cluster, the firewall removes its nftables table, D
   expect(warnings).toEqual([]);
 });
 
-test("when the conntrack TIME_WAIT timeout cannot be shortened, the firewall warns once and still applies its rules", async () => {
-  host.timeWaitFault = "EROFS: read-only file system";
+test("when the conntrack timeouts for closed connections cannot be shortened, the firewall warns once and still applies its rules", async () => {
+  host.timeoutFault = "EROFS: read-only file system";
   await part.apply(viewWith("10.210.1.10"));
   await part.apply(viewWith("10.210.1.11"));
   expect(host.isThere).toBe(true);
-  expect(warnings).toEqual([expect.stringMatching(/nf_conntrack_tcp_timeout_time_wait to 5 EROFS/)]);
+  expect(warnings).toEqual([expect.stringMatching(/^closed connections are kept for too long.* EROFS/)]);
 });
 
 describe("the forward chain of the host's own firewall", () => {

@@ -2,7 +2,7 @@
 // address, isolation, and recovery after rules are flushed. The agent's own network code creates the rules from views
 // that the tests write.
 
-import { readFileSync } from "node:fs";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -16,7 +16,7 @@ import { waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { type Answer, NetworkHosts } from "../network/hosts.ts";
 import { ALL, closed, db, one, other, spread, web } from "../network/services.ts";
-import { mustRun } from "../run-command.ts";
+import { mustRun, runCommand } from "../run-command.ts";
 
 const lab = testLab();
 const hosts = new NetworkHosts(lab, 3);
@@ -294,8 +294,16 @@ describe("open connections", () => {
 });
 
 describe("connection attempts", () => {
+  /** This folder comes first in the PATH of a host's services. */
+  const SLOW_CONNTRACK = "/usr/local/sbin/conntrack";
+  const deletedPath = join(lab.directory, "attempt-deleted");
+  const only = (address: string): ServiceRoutes => ({ ...web, endpoints: [endpoint(address)] });
+  const untilAttempted = (): Promise<number> =>
+    waitUntil("it is on its way", 20_000, async () =>
+      (await lab.on("n1", "conntrack -L -p tcp --state SYN_SENT --reply-src 10.210.3.10 2>/dev/null")).includes("8000"),
+    );
+
   test("a retransmitted SYN is routed to another endpoint if the first one was removed before it responded", async () => {
-    const only = (address: string): ServiceRoutes => ({ ...web, endpoints: [endpoint(address)] });
     await make([only("10.210.3.10"), one]);
     await lab.on(
       "n3",
@@ -307,12 +315,40 @@ s = socket.create_connection(("${lab.ip("n1")}", 8000), 60)
 s.send(b"GET / HTTP/1.0\\r\\n\\r\\n"); print(s.makefile().read().split("host=")[1].split()[0])
 `;
     const asking = mustRun(["python3", "-c", script]);
-    await waitUntil("it is on its way", 20_000, async () =>
-      (await lab.on("n1", "conntrack -L -p tcp --state SYN_SENT --reply-src 10.210.3.10 2>/dev/null")).includes("8000"),
-    );
+    await untilAttempted();
     await make([only("10.210.2.10"), one]);
     expect(await asking).toBe("web-n2");
     await lab.on("n3", "nft delete table ip hide");
+    await make();
+  });
+
+  test("a connection succeeds if its endpoint responds just while the node deletes the unanswered attempt", async () => {
+    await make([only("10.210.3.10"), one]);
+    await lab.on(
+      "n1",
+      `nft 'table ip hide { chain early { type filter hook prerouting priority -400; ip saddr 10.210.3.10 drop; }; }'`,
+    );
+    await lab.copy(join(import.meta.dirname, "..", "network", "slow-conntrack.sh"), "n1", SLOW_CONNTRACK);
+    // The client sends its request only after the deletion, so the connection is still open then.
+    const script = `
+import os, socket, time
+s = socket.create_connection(("${lab.ip("n1")}", 8000), 60)
+while not os.path.exists("${deletedPath}"): time.sleep(0.05)
+s.send(b"GET / HTTP/1.0\\r\\n\\r\\n"); print(s.makefile().read().split("host=")[1].split()[0])
+`;
+    rmSync(deletedPath, { force: true });
+    const asking = runCommand(["python3", "-c", script], { timeoutMs: 90_000 });
+    await untilAttempted();
+    try {
+      await make([only("10.210.2.10"), one]);
+    } finally {
+      writeFileSync(deletedPath, "");
+      await lab.on("n1", `rm ${SLOW_CONNTRACK}`);
+    }
+    expect(await asking).toMatchObject({ stdout: "web-n2\n", stderr: "" });
+    // slow-conntrack.sh removes this table, so it has run
+    expect(await lab.on("n1", "nft list tables")).not.toContain("hide");
+    expect(await lab.on("n1", "nft list set ip davit abandoned")).not.toContain("elements");
     await make();
   });
 });

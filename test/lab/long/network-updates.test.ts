@@ -10,6 +10,7 @@ import { type Cluster, sharedCluster, waitUntil } from "../cluster.ts";
 import { type CallResult, GrpcCaller } from "../grpc-caller.ts";
 import { testLab } from "../lab.ts";
 import { describeEntry, type Entry, LoadClient } from "../load-client.ts";
+import { EntryWatch, watchDeletions } from "../network/entry-watch.ts";
 import { originImage, pushOrigin } from "../network/origin-image.ts";
 import { LabStack } from "../stack.ts";
 import { pushTalker } from "../talker-image.ts";
@@ -34,14 +35,18 @@ const KINDS = [
 const lab = testLab();
 let cluster: Cluster;
 let web: LabStack;
+let watch: EntryWatch;
 
 beforeAll(async () => {
   cluster = await sharedCluster(lab);
   await pushOrigin(lab);
   web = new LabStack(cluster, "load");
   await web.mustDeploy(versionOf(0));
+  watch = new EntryWatch(lab, cluster.nodes);
+  await watch.start();
 });
 afterAll(async () => {
+  await watch.stop();
   await cluster.down();
 });
 
@@ -141,7 +146,14 @@ describe("updates under load through every node's published port", () => {
         `update ${number}: ${requests} requests, ${lost.length} new connections failed; ${ended} kept ones ended between answers, ${failures.length - lost.length} within one\n`,
       );
       const said = lost.map((entry) => describeEntry(entry, startMs));
-      expect(lost, `the update ${[...steps, ...said].join("; ")}`).toEqual([]);
+      const evidence =
+        lost.length === 0
+          ? ""
+          : await watch.describe(
+              lost.flatMap(({ from }) => from ?? []),
+              startMs,
+            );
+      expect(lost, `the update ${[...steps, ...said].join("; ")}\n${evidence}`).toEqual([]);
     },
     3 * UPDATE_MS,
   );
@@ -152,6 +164,24 @@ test("a node drops the conntrack entry of a closed connection within ten seconds
   const listed = () => lab.on("n2", `conntrack -L -p tcp --sport ${asked.trim()} --dport ${PORT} 2>/dev/null || true`);
   expect(await listed()).toContain(`sport=${asked.trim()}`);
   await waitUntil("it is forgotten", 10_000, async () => (await listed()).trim() === "");
+  // the timeout for connections that end with a reset
+  expect(await lab.on("n2", "cat /proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close")).toBe("5");
+});
+
+test("a task with a busy client is stopped only after its closed connections have expired, so Docker deletes no entry whose port the client may reuse", async () => {
+  const stack = new LabStack(cluster, "busy");
+  await stack.mustDeploy({ web: { image: originImage(lab), ports: [`${PORT + 1}:8080`] } });
+  const [node = ""] = [...(await stack.containers("web"))].flatMap(([name, ids]) => (ids.length > 0 ? [name] : []));
+  const deletions = await watchDeletions(lab, node, PORT + 1);
+  const client = new LoadClient();
+  client.startRequests({ address: lab.ip(node), port: PORT + 1, host: lab.ip(node) }, "new", 3, PAUSE_MS);
+  try {
+    await waitUntil("the client is busy", 20_000, () => client.entries.length >= 300);
+    await stack.remove();
+  } finally {
+    await client.stop();
+  }
+  expect((await deletions.stop()).filter((line) => / (TIME_WAIT|CLOSE) /.test(line))).toEqual([]);
 });
 
 describe("gRPC through the ingress", () => {

@@ -2,6 +2,10 @@
 // connections to a container and deletes the entries of removed containers. A container that still exists but gets no
 // new connections is a stale endpoint. Only its UDP flows and unanswered TCP attempts are deleted, so that the client's
 // next packet is load-balanced again. Otherwise a UDP flow would last as long as the client keeps sending.
+//
+// `conntrack` and Docker both read the table first and then delete entries by their ports. If an entry has become that
+// of an open connection in between, the connection is reset. So the agent leaves the entries of closed connections to
+// expire, and blocks the answer to an attempt while it deletes that attempt.
 
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";
@@ -36,19 +40,18 @@ const BULK_DELETE_THRESHOLD = 16;
 
 const ENTRY_PATTERN = /^(\w+)\s+\d+\s+(\d+)\s+(?:([A-Z_]+) )?.*?\bsrc=(\S+) dst=(\S+) .*?\bsrc=(\S+) dst=\S+/;
 /**
- * The TCP states in which an entry still forwards packets. TIME_WAIT is left out, because in that state the client's
- * next connection creates a new entry. `conntrack` deletes by port, so it would delete the new entry instead of the old
- * entry.
+ * The TCP states of closed connections. The client's next connection from the same port replaces such an entry, so the
+ * agent never deletes one. It expires within seconds (see `shortenClosedTimeouts`).
  */
-const FORWARDING_STATES = new Set([
-  "SYN_SENT",
-  "SYN_RECV",
-  "ESTABLISHED",
-  "FIN_WAIT",
-  "CLOSE_WAIT",
-  "LAST_ACK",
-  "CLOSE",
-]);
+const CLOSED_STATES = new Set(["TIME_WAIT", "CLOSE"]);
+/** The TCP states in which an entry still forwards packets. */
+const FORWARDING_STATES = new Set(["SYN_SENT", "SYN_RECV", "ESTABLISHED", "FIN_WAIT", "CLOSE_WAIT", "LAST_ACK"]);
+/**
+ * A client with more closed connections to one container counts as busy: it opens more than ten per second. The risk
+ * that Docker deletes one of its new connections grows with the square of that rate. Below it, the risk is not worth a
+ * wait of five seconds at each stop.
+ */
+const BUSY_CLIENT_CONNECTIONS = 50;
 
 /**
  * Returns whether an incomplete handshake is at most eight seconds old. The age follows from the entry's remaining
@@ -110,6 +113,8 @@ export class Conntrack implements ConnectionCounter {
   readonly #run: HostCommand;
   /** Keys of the connections to scale-to-zero services at the previous poll. */
   #previousKeys: ReadonlySet<string> = new Set();
+  /** The draining containers that had a busy client, and whose closed connections have not all expired yet. */
+  readonly #busyAddresses = new Set<string>();
 
   constructor(run: HostCommand) {
     this.#run = run;
@@ -118,21 +123,27 @@ export class Conntrack implements ConnectionCounter {
   /**
    * Counts established connections and recent handshakes. If a slow server drops a SYN or the final ACK is lost, the
    * client resends it to the same endpoint some seconds later.
+   *
+   * If the container had a busy client, closed connections count too, until they have expired. Docker deletes them when
+   * the container exits, and the client may be using some of their ports again by then.
    */
   async countOpenTo(address: string): Promise<number> {
     // List all states in one call. With two calls, a handshake that completes between them would be missed by both.
     const argv = ["conntrack", "-L", "-p", "tcp", "--reply-src", address];
     const output = await mustRun(this.#run, `count connections to ${address}`, argv);
-    const openConnections = parseConnections(output).filter(
-      (connection) => connection.state === "ESTABLISHED" || connection.isConnecting,
-    );
-    return openConnections.filter(({ from }) => from !== address).length;
+    const connections = parseConnections(output).filter(({ from }) => from !== address);
+    const open = connections.filter((connection) => connection.state === "ESTABLISHED" || connection.isConnecting);
+    // Only connections that this node balanced matter. The client's next one may go to another container.
+    const closed = connections.filter((connection) => isClosed(connection) && connection.to !== address);
+    if (hasBusyClient(closed)) this.#busyAddresses.add(address);
+    if (closed.length === 0) this.#busyAddresses.delete(address);
+    return open.length + (this.#busyAddresses.has(address) ? closed.length : 0);
   }
 
   /**
    * Returns the scale-to-zero services that received traffic through this node's load-balancing rules. Only such
    * services have `waking`, the ports that scale them up. Traffic means established connections, or entries that are
-   * new since the previous poll. Old entries do not count, because closed connections stay in the table for minutes.
+   * new since the previous poll. Old entries do not count, because closed connections stay in the table for a while.
    */
   async activeServices(services: readonly ServiceRoutes[]): Promise<readonly ServiceId[]> {
     const mark = `${ACTIVITY_MARK}/${ACTIVITY_MARK}`;
@@ -156,6 +167,7 @@ export class Conntrack implements ConnectionCounter {
 
   /** Deletes all entries to and from an address, except those of finished connections. */
   async deleteConnections(address: string): Promise<void> {
+    this.#busyAddresses.delete(address);
     const list = async (side: string): Promise<readonly Connection[]> => {
       const argv = ["conntrack", "-L", side, address];
       return parseConnections(await mustRun(this.#run, `list the connections of ${address}`, argv));
@@ -187,7 +199,7 @@ export class Conntrack implements ConnectionCounter {
   /**
    * Deletes these attempts, so that their clients' next packets are balanced again. Each is deleted by its ports,
    * because another attempt to the same endpoint may be succeeding right now. An endpoint with many attempts is not
-   * responding, so all its attempts are deleted in one call.
+   * responding, so all its attempts are deleted in one call. The caller must block their answers meanwhile.
    */
   async deleteAttempts(attempts: readonly Connection[]): Promise<void> {
     for (const [address, group] of Map.groupBy(attempts, ({ replySource }) => replySource)) {
@@ -233,6 +245,14 @@ export class Conntrack implements ConnectionCounter {
   }
 }
 
+function isClosed({ state = "" }: Connection): boolean {
+  return CLOSED_STATES.has(state);
+}
+
+function hasBusyClient(closed: readonly Connection[]): boolean {
+  return [...Map.groupBy(closed, ({ from }) => from).values()].some(({ length }) => length > BUSY_CLIENT_CONNECTIONS);
+}
+
 function isForwarding({ protocol, state = "" }: Connection): boolean {
   return protocol === "udp" || (protocol === "tcp" && FORWARDING_STATES.has(state));
 }
@@ -253,6 +273,12 @@ function stateFilters(connections: readonly Connection[]): readonly (readonly st
 function tupleOf({ key }: Connection): readonly string[] {
   const [from = "", to = "", sourcePort = "", port = ""] = key.split(",");
   return ["--orig-src", from, "--orig-dst", to, "--sport", sourcePort, "--dport", port];
+}
+
+/** Returns the source address, source port, destination address and destination port of a connection's replies. */
+export function replyTupleOf({ key }: Connection): readonly string[] {
+  const [from = "", to = "", sourcePort = "", port = ""] = key.split(",").slice(4);
+  return [from, sourcePort, to, port];
 }
 
 function matchedNothing(result: CommandResult): boolean {

@@ -10,7 +10,7 @@ import type { NetworkController, NetworkView } from "../../../../src/ports/node-
 import { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { activeEndpoints } from "./balance.ts";
-import type { Conntrack } from "./conntrack.ts";
+import { type Connection, type Conntrack, replyTupleOf } from "./conntrack.ts";
 import { planDockerAcceptRules, planDockerRuleRemoval } from "./docker-firewall.ts";
 import { nodeAddresses } from "./rule-inputs.ts";
 import type { FirewallHost } from "./firewall-host.ts";
@@ -72,7 +72,7 @@ export class FirewallController implements NetworkController {
   #forwardingFault: string | undefined;
   #bridgeIndex: string | undefined;
   #areLinksPrepared = false;
-  #loggedTimeWaitError: string | undefined;
+  #loggedTimeoutError: string | undefined;
   readonly #queue = new SerialQueue();
   #bridgeTimer: Timer | undefined;
   #bridgePollMs: number = BRIDGE_POLL_MS.min;
@@ -151,7 +151,7 @@ export class FirewallController implements NetworkController {
     this.#view = view;
     const nextRules = planFirewall(view, { endpoints });
     await this.#applyRules(nextRules);
-    await this.#shortenTimeWait();
+    await this.#shortenClosedTimeouts();
     await this.#openDockerFirewall(view.node.nodeName);
     await this.#prepareBridge(view);
     await this.#checkForwarding();
@@ -170,17 +170,15 @@ export class FirewallController implements NetworkController {
   }
 
   /**
-   * Shortens the kernel's TIME_WAIT timeout. The default timeout only very rarely breaks a connection, so a failure
+   * Shortens the kernel's timeouts for closed connections. The defaults only rarely break a connection, so a failure
    * here is just logged, once.
    */
-  async #shortenTimeWait(): Promise<void> {
+  async #shortenClosedTimeouts(): Promise<void> {
     const { host, log } = this.#deps;
-    const failure = await host.shortenTimeWait();
-    if (failure !== undefined && failure !== this.#loggedTimeWaitError)
-      log.warn("closed connections are kept for too long: set net.netfilter.nf_conntrack_tcp_timeout_time_wait to 5", {
-        reason: failure,
-      });
-    this.#loggedTimeWaitError = failure;
+    const failure = await host.shortenClosedTimeouts();
+    if (failure !== undefined && failure !== this.#loggedTimeoutError)
+      log.warn("closed connections are kept for too long: change this kernel setting by hand", { reason: failure });
+    this.#loggedTimeoutError = failure;
   }
 
   /**
@@ -265,8 +263,27 @@ export class FirewallController implements NetworkController {
     if (initialAttemptKeys.size === 0) return [];
     await new Promise<void>((resolve) => void clock.after(CONNECT_GRACE_MS, resolve));
     const unanswered = (await conntrack.staleAttempts(view)).filter(({ key }) => initialAttemptKeys.has(key));
-    await conntrack.deleteAttempts(unanswered);
+    if (unanswered.length > 0)
+      await this.#withAnswersBlocked(view, unanswered, () => conntrack.deleteAttempts(unanswered));
     return [...new Set(unanswered.map(({ replySource }) => replySource))];
+  }
+
+  /**
+   * Drops the answers to these attempts while `action` runs. An answer that arrived during the deletion would let the
+   * client connect, and the connection would then lose its entry and be reset.
+   */
+  async #withAnswersBlocked(
+    view: NetworkView,
+    attempts: readonly Connection[],
+    action: () => Promise<void>,
+  ): Promise<void> {
+    const endpoints = await this.#deps.endpointsOf(view.mesh.nodes);
+    await this.#applyRules(planFirewall(view, { endpoints, abandonedAttempts: attempts.map(replyTupleOf) }));
+    try {
+      await action();
+    } finally {
+      await this.#applyRules(planFirewall(view, { endpoints }));
+    }
   }
 
   /** Runs a connection cleanup. A failure is logged and not retried, because the rules are in effect anyway. */

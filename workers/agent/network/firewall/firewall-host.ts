@@ -29,7 +29,7 @@ export interface FirewallHost {
   /** Enables hairpin mode on every bridge port. */
   setHairpin(): Promise<void>;
   /** Makes the kernel expire closed connections sooner. Returns the reason if that fails. */
-  shortenTimeWait(): Promise<string | undefined>;
+  shortenClosedTimeouts(): Promise<string | undefined>;
   /**
    * Lists the chains that other programs have attached to the `forward` hook. Maps each chain's name to the output of
    * `nft list chain`.

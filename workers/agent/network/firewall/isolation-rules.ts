@@ -56,21 +56,9 @@ export function isolationChains(
   addresses: NodeAddresses,
   activations: NetworkView["activations"],
 ): readonly (readonly [string, Chain])[] {
-  const { pool, subnet, gateway, servicePool } = addresses;
+  const { pool, servicePool } = addresses;
   return [
-    [
-      "check_source",
-      {
-        hook: "type filter hook prerouting priority raw; policy accept;",
-        rules: [
-          'iifname != "lo" ip daddr 127.0.0.0/8 drop',
-          `iifname "${BRIDGE}" ip saddr != ${subnet} drop`,
-          `iifname "${BRIDGE}" ip saddr ${gateway} drop`,
-          `iifname != { "lo", "${BRIDGE}" } ip saddr ${subnet} drop`,
-          ...(addresses.isEncrypted ? [`iifname != ${CLUSTER_LINKS} ip saddr ${pool} drop`] : []),
-        ],
-      },
-    ],
+    ["check_source", sourceCheckChain(addresses)],
     [
       "guard_forwarded",
       {
@@ -111,6 +99,21 @@ export function isolationChains(
       },
     ],
   ];
+}
+
+function sourceCheckChain({ pool, subnet, gateway, isEncrypted }: NodeAddresses): Chain {
+  return {
+    hook: "type filter hook prerouting priority raw; policy accept;",
+    rules: [
+      'iifname != "lo" ip daddr 127.0.0.0/8 drop',
+      `iifname "${BRIDGE}" ip saddr != ${subnet} drop`,
+      `iifname "${BRIDGE}" ip saddr ${gateway} drop`,
+      `iifname != { "lo", "${BRIDGE}" } ip saddr ${subnet} drop`,
+      ...(isEncrypted ? [`iifname != ${CLUSTER_LINKS} ip saddr ${pool} drop`] : []),
+      // This chain runs before connection tracking, so a dropped answer leaves its attempt's entry unchanged.
+      "tcp flags syn,ack / syn,ack ip saddr . tcp sport . ip daddr . tcp dport @abandoned drop",
+    ],
+  };
 }
 
 /**

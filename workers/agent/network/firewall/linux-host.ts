@@ -15,12 +15,13 @@ import { FIREWALL_TABLE, SERVICE_ROUTE_PROTOCOL } from "./names.ts";
 import { BRIDGE_CHANGES, KernelWatch, type Monitor, RULE_CHANGES } from "./kernel-watch.ts";
 
 const BRIDGE_FILTERING_PATH = "/proc/sys/net/bridge/bridge-nf-call-iptables";
-const TIME_WAIT_PATH = "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait";
+/** The settings for how long the kernel keeps the conntrack entry of a connection that was closed or reset. */
+const CLOSED_TIMEOUT_SETTINGS = ["nf_conntrack_tcp_timeout_time_wait", "nf_conntrack_tcp_timeout_close"] as const;
 /**
- * The TIME_WAIT timeout. It must be shorter than the time until a client reuses a source port. With 28,000 ports and
- * 3,000 connections per second, that takes nine seconds.
+ * A task with a busy client waits this long before it stops. The time must exceed the polling interval in
+ * service-activity.ts, which would otherwise miss short connections to scale-to-zero services.
  */
-const TIME_WAIT_SECONDS = 5;
+const CLOSED_TIMEOUT_SECONDS = 5;
 const BRIDGE_PORTS_PATH = `/sys/class/net/${BRIDGE}/brif`;
 /** IFF_UP, the bit in an interface's flags that `ip link set up` sets. */
 const LINK_UP_FLAG = 0x1;
@@ -114,15 +115,20 @@ export class LinuxHost implements FirewallHost {
   }
 
   /**
-   * Shortens the lifetime of TIME_WAIT entries, to make a race in Docker unlikely. When a container exits, Docker reads
-   * the conntrack table and then deletes the container's entries by ports and ID. A client may reuse such a port
-   * between the two steps. Its new entry then has the same ports and ID, so Docker deletes that entry and breaks the
-   * client's connection.
+   * Shortens the lifetime of closed connections' entries, so that they expire while a task drains. When a container
+   * exits, Docker reads the conntrack table and then deletes the container's entries by ports and ID. A client may
+   * reuse such a port between the two steps. Its new entry then has the same ports and ID, so Docker deletes that entry
+   * and breaks the client's connection.
    */
-  async shortenTimeWait(): Promise<string | undefined> {
-    return Number(await readKernelFile(TIME_WAIT_PATH)) <= TIME_WAIT_SECONDS
-      ? undefined
-      : writeKernelFile(TIME_WAIT_PATH, String(TIME_WAIT_SECONDS));
+  async shortenClosedTimeouts(): Promise<string | undefined> {
+    for (const name of CLOSED_TIMEOUT_SETTINGS) {
+      const path = `/proc/sys/net/netfilter/${name}`;
+      if (Number(await readKernelFile(path)) <= CLOSED_TIMEOUT_SECONDS) continue;
+      const writeError = await writeKernelFile(path, String(CLOSED_TIMEOUT_SECONDS));
+      if (writeError !== undefined)
+        return `cannot set net.netfilter.${name} to ${CLOSED_TIMEOUT_SECONDS}: ${writeError}`;
+    }
+    return undefined;
   }
 
   async readForwardChains(): Promise<ReadonlyMap<string, string>> {

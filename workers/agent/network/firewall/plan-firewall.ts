@@ -19,7 +19,7 @@ export function planFirewall(view: NetworkView, facts: HostFacts): Ruleset {
   const membership = planMembership(view, addresses.servicePool);
   return {
     table: FIREWALL_TABLE,
-    sets: new Map([...fixedSets(view, addresses), ...serviceChains.sets, ...membership.sets]),
+    sets: new Map([...fixedSets(view, addresses, facts), ...serviceChains.sets, ...membership.sets]),
     chains: new Map([
       ...finalChains(addresses),
       ...serviceChains.chains,
@@ -33,9 +33,14 @@ export function planFirewall(view: NetworkView, facts: HostFacts): Ruleset {
 /**
  * Returns the nftables sets that every node has. `underlay` holds the nodes' addresses on the hosts' own network.
  * `entries` maps a peer's tunnel MAC address to a connection mark, which records that a connection entered the cluster
- * at that peer. `own` matches a container that connects to itself.
+ * at that peer. `own` matches a container that connects to itself. `abandoned` matches the answers to connection
+ * attempts that are being deleted.
  */
-function fixedSets(view: NetworkView, addresses: NodeAddresses): readonly (readonly [string, NamedSet])[] {
+function fixedSets(
+  view: NetworkView,
+  addresses: NodeAddresses,
+  facts: HostFacts,
+): readonly (readonly [string, NamedSet])[] {
   const peerMarks = addresses.peers.map(
     (nodeNumber) => [tunnelMacAddress(nodeNumber), hex(PEER_MARK + nodeNumber)] as const,
   );
@@ -51,6 +56,13 @@ function fixedSets(view: NetworkView, addresses: NodeAddresses): readonly (reado
     ["underlay", { type: "ipv4_addr", elements: setElements(addresses.underlay) }],
     ["entries", { type: "ether_addr : mark", elements: new Map(peerMarks) }],
     ["own", { type: "ipv4_addr . ipv4_addr", elements: setElements(hairpinPairs.toSorted()) }],
+    [
+      "abandoned",
+      {
+        type: "ipv4_addr . inet_service . ipv4_addr . inet_service",
+        elements: setElements((facts.abandonedAttempts ?? []).map((tuple) => tuple.join(" . "))),
+      },
+    ],
     [
       "host_ports",
       {

@@ -18,6 +18,8 @@ export type HostFacts = {
    * not resolve has no entry.
    */
   readonly endpoints: ReadonlyMap<string, string>;
+  /** The connection attempts that the agent is deleting right now, each as the result of `replyTupleOf`. */
+  readonly abandonedAttempts?: readonly (readonly string[])[];
 };
 
 export type NodeAddresses = {
