@@ -133,7 +133,8 @@ test("cgroup v2 enforces a task's limits, and davit top shows what the task uses
     busy: serviceOn("n2", "dd if=/dev/zero of=/dev/shm/held bs=1M count=20; while true; do true; done", {
       resources: { limits: { cpus: "0.1", memory: "64M", pids: 50 } },
     }),
-    greedy: serviceOn("n1", "exec dd if=/dev/zero of=/dev/null bs=64M count=1", {
+    // The kernel kills dd again and again. If the container ended with the first kill, a slow Docker could miss its cause.
+    greedy: serviceOn("n1", "for try in 1 2 3 4 5 6 7 8; do dd if=/dev/zero of=/dev/null bs=64M count=1; done", {
       resources: { limits: { memory: "32M" } },
       restart_policy: { condition: "none" },
     }),
