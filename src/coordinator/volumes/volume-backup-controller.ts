@@ -45,6 +45,7 @@ import {
   hasLostData,
   type PreviousBackup,
   retentionLimits,
+  unconfirmedKeepWarning,
   shrinkingWarning,
 } from "../../core/facts/volume-backups.ts";
 import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
@@ -238,13 +239,14 @@ export class VolumeBackupController extends Controller {
     const existingBytes = existing && (existing.length === 0 ? 0 : (existing.at(-1)?.bytes ?? Infinity));
     const previous = previousBackupOf(record, existing);
     const keep = { ...volume.backup?.keep };
+    const isKeepPaused = record.isKeepUnconfirmed === true && run.isForced !== true;
     const limits = retentionLimits(
       record,
       existingBytes === 0 || Object.keys(keep).length === 0 ? undefined : previous,
     );
     const outcome = await restic.backUp(this.#targetOf(readiness), {
       hooks: backupHooksOf(queue.state, volume),
-      keep,
+      keep: isKeepPaused ? {} : keep,
       ...limits,
       previousAtMs: lastBackup?.atMs,
       refuseIfEmpty: run.isForced !== true && (existingBytes ?? lastBackup?.bytes ?? 0) > 0,
@@ -257,6 +259,7 @@ export class VolumeBackupController extends Controller {
     const warnings = [
       ...outcome.warnings,
       ...(beforeShrinking ? [shrinkingWarning(volume.name, beforeShrinking)] : []),
+      ...(isKeepPaused ? [unconfirmedKeepWarning(volume.name)] : []),
     ];
     await queue.commit(recordBackup({ ...finished, ...outcome, usedSettings, description, warnings, beforeShrinking }));
   }

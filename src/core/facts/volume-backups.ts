@@ -143,6 +143,10 @@ export function shrinkingWarning(volume: string, { snapshot }: SnapshotSize): st
   return `old backups are not removed, because most of the volume's data was deleted or rewritten after backup ${snapshot}. If data is missing, look for a newer copy in davit volume ls, or run davit volume restore ${volume} --snapshot ${snapshot}. If the data is right, run davit volume backup ${volume} --force`;
 }
 
+export function unconfirmedKeepWarning(volume: string): string {
+  return `old backups are not removed, because the coordinator was restored and may have an outdated keep. Deploy the stack again, or run davit volume backup ${volume} --force`;
+}
+
 export function backupFailureCauseOf(failure: {
   readonly message: string;
   readonly cause?: BackupFailureCause;

@@ -135,6 +135,11 @@ export type VolumeBackup = {
    */
   readonly beforeShrinking?: SnapshotSize;
   /**
+   * Set by a restore of the coordinator, because the user may have lengthened the retention policy since. While it is
+   * set, the policy removes nothing. A deployment of the backup settings or a forced backup clears it.
+   */
+  readonly isKeepUnconfirmed?: true;
+  /**
    * The period in which backups have failed since `lastBackup`: from the start of the first failed attempt to the end
    * of the last.
    */

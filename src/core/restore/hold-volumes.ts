@@ -1,10 +1,11 @@
 // Puts all volumes on hold after the coordinator is restored from a backup, because any volume may have moved since the
 // backup. No new task may use a volume until the nodes in `awaitedNodes` have reported their data. `uncheckedHosts`
 // lists the hosts that joined after the backup was made. This file also cancels the volume operations that were in
-// progress at the time of the backup. Pure.
+// progress at the time of the backup, and pauses the removal of old snapshots. Pure.
 
 import { clusterOf } from "../facts/nodes.ts";
 import type { Change } from "../model/records.ts";
+import type { VolumeBackup } from "../model/volume-backup.ts";
 import type { UncheckedHost } from "../model/volume-pin.ts";
 import { applyChanges, copyState, type State } from "../model/world.ts";
 import type { Adoption } from "./adopt.ts";
@@ -30,11 +31,24 @@ export function holdVolumes(backup: State, reports: NodeReports, adoption: Adopt
   // A restore of a volume may have completed long ago. Repeating it would replace newer data.
   const restores = [...state.volumeBackup.values()].filter(({ run }) => run?.kind === "restore");
   for (const { run: _run, ...record } of restores) changes.push({ op: "put", kind: "volumeBackup", record });
+  const withRetention = [...state.volume.values()].filter(
+    (volume) => Object.keys(volume.backup?.keep ?? {}).length > 0,
+  );
+  for (const { id } of withRetention) {
+    const { run, ...record }: VolumeBackup = state.volumeBackup.get(id) ?? { id };
+    // A forced backup would confirm the policy.
+    const keptRun = run === undefined || run.kind === "restore" || run.isForced === true ? {} : { run };
+    changes.push({ op: "put", kind: "volumeBackup", record: { ...record, ...keptRun, isKeepUnconfirmed: true } });
+  }
   const silentNodes = nodes.filter(({ id }) => !reports.has(id));
   const notes = [...adoption.notes];
   if (state.volumeTransfer.size + restores.length > 0)
     notes.push(
       "the moves, imports and restores of volumes that were in progress at the time of the backup are cancelled",
+    );
+  if (withRetention.length > 0)
+    notes.push(
+      "no old backup of a volume is removed until you deploy its stack again, because keep may have changed after this backup was made",
     );
   if (silentNodes.length > 0 && state.volume.size > 0)
     notes.push(

@@ -8,15 +8,18 @@ import { createSecretSealer } from "../../../src/auth/secret-values.ts";
 import { unseal } from "../../../src/auth/seal.ts";
 import type { BackupTarget } from "../../../src/coordinator/volumes/repository-client.ts";
 import { VolumeBackupController } from "../../../src/coordinator/volumes/volume-backup-controller.ts";
+import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { backUpVolume, restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
 import { completeTransfer, endTransfer } from "../../../src/core/commands/volumes/volume-transfers.ts";
 import { forgetData } from "../../../src/core/commands/volumes/volumes.ts";
 import type { Snapshot, VolumeBackup } from "../../../src/core/model/volume-backup.ts";
-import type { State, World } from "../../../src/core/model/world.ts";
+import { applyChanges, type State, type World } from "../../../src/core/model/world.ts";
+import { holdVolumes } from "../../../src/core/restore/hold-volumes.ts";
 import { Shop } from "../../core/commands/shop-with-data.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
+import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 
 /** The outcome of the next call to a node: it succeeds, or the coordinator dies before it receives the result. */
 type CallOutcome = "works" | "dies";
@@ -35,6 +38,7 @@ class Scenario {
   volumeBytes = 5;
   fileCounts: { readonly files?: number; readonly unchangedFiles?: number } = {};
   hasAppliedRetention = false;
+  keep = {};
   listingError = "unable to open config file";
   restoredFrom: BackupTarget | undefined;
   readonly #fates: CallOutcome[];
@@ -65,9 +69,10 @@ class Scenario {
         create: async ({ repository }) => {
           if (repository.kind === "directory") this.repositories.add(repository.path);
         },
-        backUp: async ({ secrets }, { refuseIfEmpty, minBytesForRetention, minUnchangedFiles = 0 }) => {
+        backUp: async ({ secrets }, { keep, refuseIfEmpty, minBytesForRetention, minUnchangedFiles = 0 }) => {
           this.snapshots.push({ id: `a${this.snapshots.length}`, atMs: this.clock.nowMs(), bytes: 5 });
           this.refusesEmpty = refuseIfEmpty;
+          this.keep = keep;
           this.hasAppliedRetention =
             this.volumeBytes >= minBytesForRetention && (this.fileCounts.unchangedFiles ?? 0) >= minUnchangedFiles;
           await call("backup", secrets);
@@ -347,4 +352,33 @@ test("when a new volume's repository contains earlier backups, davit reports thi
   expect(story.context.events.map(({ type }) => type)).toEqual(["volume.backup_blocked"]);
   await story.backUp({ force: true });
   expect(await obstaclesAfterDeployment(story, "/mnt")).toBe("");
+});
+
+test.each([
+  ["a forced backup", (story: Scenario) => story.backUp({ force: true })],
+  [
+    "a deployment",
+    ({ shop }: Scenario) => {
+      const stack = stackOf("shop", [serviceOf("shop", "db", { replicas: 1, volume: "data" })]);
+      const backup = { repository: "/mnt", keep: { last: 1 } };
+      return shop.run(deployStack({ ...stack, volumes: stack.volumes.map((volume) => ({ ...volume, backup })) }));
+    },
+  ],
+])("after a restore of the coordinator, keep removes no backup until %s confirms it", async (_, confirm) => {
+  const story = new Scenario([]);
+  const { state } = story.shop.world;
+  keepOnlyLastBackup(story);
+  await story.backUp();
+  const { changes } = holdVolumes(state, new Map(), { changes: [], notes: [] });
+  applyChanges(
+    state,
+    changes.filter(({ kind }) => kind === "volumeBackup"),
+  );
+  for (let round = 0; round < 2; round++) {
+    await story.backUp();
+    expect([story.keep, story.record.lastBackup?.warnings]).toEqual([{}, [expect.stringContaining("was restored")]]);
+  }
+  await confirm(story);
+  await story.backUp();
+  expect([story.keep, story.record.lastBackup?.warnings]).toEqual([{ last: 1 }, undefined]);
 });

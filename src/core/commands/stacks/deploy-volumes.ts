@@ -60,6 +60,7 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
       },
     );
   const next = desiredVolume(deploy.state, deploy.stack, existing, spec);
+  if (spec.backup !== undefined || next.backup === undefined) confirmRetention(deploy, existing);
   const { index: _index, settingsStack: previousSettingsOwner, ...before } = existing;
   const { settingsStack: settingsOwner, ...after } = next;
   if (
@@ -90,6 +91,16 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
   for (const perReplicaVolume of perReplicaVolumesOf(deploy.state, existing))
     deploy.changeSet.replace("volume", perReplicaVolume, withSettings(withOwnerStack(perReplicaVolume, next), next));
   addStepWithEvent(deploy, "update", "volume", existing, describeSettingsChange(existing, next));
+}
+
+/** Lets the volume's retention policy remove backups again after a restore of the coordinator. */
+function confirmRetention({ state, changeSet }: DeployContext, volume: Volume): void {
+  for (const { id } of [volume, ...perReplicaVolumesOf(state, volume)]) {
+    const stored = state.volumeBackup.get(id);
+    if (stored?.isKeepUnconfirmed !== true) continue;
+    const { isKeepUnconfirmed: _isKeepUnconfirmed, ...record } = stored;
+    changeSet.change({ op: "put", kind: "volumeBackup", record });
+  }
 }
 
 /**

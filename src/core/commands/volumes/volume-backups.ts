@@ -292,8 +292,11 @@ export function recordBackup(backup: CompletedBackup): Update {
       inheritedSnapshot: _inherited,
       beforeShrinking: _beforeShrinking,
       repositoryCheck,
+      isKeepUnconfirmed,
       ...rest
     } = withoutRun(backupOf(state, id), runId, "backup");
+    const { run } = backupOf(state, id);
+    const isForced = run?.id === runId && run.isForced === true;
     const before =
       rest.usedSettings?.repository === usedSettings.repository ? rest : withoutRepositoryDamageFailures(rest);
     const isRewritten = unchangedFiles < minUnchangedFilesOf(before.lastBackup?.files ?? 0);
@@ -302,6 +305,7 @@ export function recordBackup(backup: CompletedBackup): Update {
       ...before,
       ...(repositoryCheck && { repositoryCheck: { key: repositoryCheck.key, atMs: nowMs } }),
       ...(beforeShrinking && { beforeShrinking: { snapshot: beforeShrinking.snapshot, bytes: beforeShrinking.bytes } }),
+      ...(isKeepUnconfirmed && !isForced && { isKeepUnconfirmed }),
       usedSettings,
       lastBackup: { atMs: nowMs, snapshot, bytes, ...counts, ...(warnings.length === 0 ? {} : { warnings }) },
       ...(untaggedSnapshotIds.length === 0 ? {} : { untaggedSnapshotIds }),
