@@ -103,7 +103,8 @@ export function commandContextFactory(
 export function createBackend(input: BackendInput): Backend {
   const { queue, store, coordinator, clock } = input;
   const tokenLastUsedMs = new Map<TokenId, number>();
-  const context = commandContextFactory(input);
+  const baseContext = commandContextFactory(input);
+  const context = (): CommandContext => ({ ...baseContext(), hasStandby: input.standby.view().state !== "none" });
   return {
     world: () => coordinator.worldOf(coordinator.displayedState?.() ?? queue.state),
     revision: () => queue.revision,

@@ -17,6 +17,8 @@ export type CommandContext = {
   /** Returns the SHA-256 of bytes as lower-case hex. */
   readonly hashBytes: (bytes: Uint8Array) => string;
   readonly nextRunTime: NextRunTime;
+  /** Whether the coordinator has a standby. Set only for requests to the API. */
+  readonly hasStandby?: boolean;
   /** The sender of the request: "socket" for the local socket, otherwise the token's name. */
   readonly actor?: string;
   /** The Git commit that a deployment comes from. */

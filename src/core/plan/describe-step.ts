@@ -4,6 +4,7 @@ import { taskName } from "../facts/tasks.ts";
 import type { NodeId, TaskId } from "../model/ids.ts";
 import { assertNever } from "../model/invariant.ts";
 import type { EventDraft } from "../model/records.ts";
+import type { Rollout } from "../model/rollout.ts";
 import type { State } from "../model/world.ts";
 import type { Step } from "./step.ts";
 
@@ -40,10 +41,8 @@ export function describeStep(step: Step, state: State): string {
       return `delete ended task ${nameOf(step.taskId, state)}`;
     case "rollout":
       return `rollout of ${state.service.get(step.rollout.id)?.name ?? step.rollout.id}: ${step.rollout.state}: ${step.reason}`;
-    case "progress": {
-      const { done = 0, total = 0 } = step.rollout.progress ?? {};
-      return `rollout of ${state.service.get(step.rollout.id)?.name ?? step.rollout.id}: ${done} of ${total} slots are done`;
-    }
+    case "progress":
+      return describeProgress(step.rollout, state);
     case "setWeight":
       return `weight of ${step.taskIds.map((id) => nameOf(id, state)).join(", ")}: ${step.weight} from now on`;
     case "rollback":
@@ -71,6 +70,11 @@ export function describeStep(step: Step, state: State): string {
     default:
       return assertNever(step);
   }
+}
+
+function describeProgress({ id, progress }: Rollout, state: State): string {
+  const { done = 0, total = 0 } = progress ?? {};
+  return `rollout of ${state.service.get(id)?.name ?? id}: ${done} of ${total} slots are done`;
 }
 
 /** Works only for nouns whose plural ends in "es", such as "address". */

@@ -202,6 +202,16 @@ describe("a deployment", () => {
     expect(() => new Scene().deploy(writer(more))).toThrow(message);
   });
 
+  test("a deployment of a service with a lease warns only while the coordinator has no standby", () => {
+    const deploy = deployStack(stackOf("shop", [writer(), serviceOf("shop", "web")]));
+    const warnings = (hasStandby: boolean): readonly string[] =>
+      deploy(new Scene().world.state, { ...commandContext(1), hasStandby }).result.warnings;
+    expect(warnings(false)).toEqual([
+      "shop_db: its tasks stop when no coordinator runs for 30 s, and the coordinator has no standby: davit standby add NODE",
+    ]);
+    expect(warnings(true)).toEqual([]);
+  });
+
   test("a change from keep to stop warns that the present tasks have no lease", () => {
     const scene = new Scene();
     const warning =

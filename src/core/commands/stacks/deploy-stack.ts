@@ -15,7 +15,7 @@ import { checkStack } from "../checks/check-spec.ts";
 import type { Command, CommandContext } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { specOf } from "../versions.ts";
-import { backupWarnings, deployWarnings, serviceWarnings } from "./deploy-warnings.ts";
+import { backupWarnings, deployWarnings, serviceWarnings, standbyWarnings } from "./deploy-warnings.ts";
 import { resolveFolderVolumes } from "../volumes/folder-volumes.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
 import { withStoredImage } from "../images.ts";
@@ -49,6 +49,7 @@ export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret
     const deploy = beginDeployment(state, context, spec, spec.services, servicesToRestart);
     deploy.warnings.push(...deployWarnings(state, spec));
     deploy.warnings.push(...checkSharedVolumes(state, spec, spec.services));
+    deploy.warnings.push(...standbyWarnings(spec.services, context));
     deploySecrets(deploy, spec.services, secrets);
     for (const network of spec.networks) deployNetwork(deploy, network);
     for (const volume of spec.volumes) deployVolume(deploy, volume);
@@ -80,6 +81,7 @@ export function deployPartOfStack(desired: StackSpec, secrets: readonly Incoming
     checkRoutes(state, spec);
     const deploy = beginDeployment(state, context, spec, allServices, new Set());
     deploy.warnings.push(...serviceWarnings(state, spec.services), ...checkSharedVolumes(state, spec, allServices));
+    deploy.warnings.push(...standbyWarnings(spec.services, context));
     deploy.steps.push(...secrets.map((secret) => storeSecret(state, secret, spec.name, context, deploy.changeSet)));
     for (const network of spec.networks) deployNetwork(deploy, network);
     for (const volume of spec.volumes) deployVolume(deploy, volume);

@@ -2,12 +2,13 @@
 
 import { backupObstacles } from "../../facts/backup-obstacles.ts";
 import { declaredName, volumesWithData } from "../../facts/per-replica-volumes.ts";
-import { isPresent, serviceNameOf, templateOf } from "../../facts/tasks.ts";
+import { isPresent, serviceNameOf, taskLeaseMs, templateOf } from "../../facts/tasks.ts";
 import type { Change } from "../../model/records.ts";
 import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import { applyChanges, copyState, type State } from "../../model/world.ts";
 import { volumeReplicaWarnings } from "../checks/check-volume-replicas.ts";
 import { placementWarnings } from "../checks/placement-warnings.ts";
+import type { CommandContext } from "../command.ts";
 import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
 
@@ -47,6 +48,16 @@ function unleasedTasksWarning(state: State, { name, template }: ServiceSpec): st
   );
   if (!hasUnleasedTask) return undefined;
   return `${name}: its present tasks have no lease, so on_lease_lost: stop holds only once they have all stopped`;
+}
+
+/** Warns that tasks with a lease depend on the only coordinator. */
+export function standbyWarnings(services: readonly ServiceSpec[], { hasStandby }: CommandContext): readonly string[] {
+  if (hasStandby !== false) return [];
+  return services.flatMap(({ name, template }) => {
+    const leaseMs = taskLeaseMs(template);
+    if (leaseMs === undefined) return [];
+    return `${name}: its tasks stop when no coordinator runs for ${leaseMs / 1_000} s, and the coordinator has no standby: davit standby add NODE`;
+  });
 }
 
 /** Warns about volume backups that will not work once the deployment's `changes` are applied. */
