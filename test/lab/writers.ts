@@ -1,5 +1,5 @@
 // Provides services that must never run twice for lab tests. Each of their containers writes its fencing token to a log
-// 20 times a second, so the order of the lines shows whether two have run at the same time.
+// many times a second, so the order of the lines shows whether two have run at the same time.
 
 import type { LabStack, ServiceText } from "./stack.ts";
 
@@ -10,13 +10,13 @@ export const LEASE_SECONDS = 20;
 /** `$$` is Compose's escape for `$`. */
 const WRITER = `say() { echo "$$SERVICE $$DAVIT_FENCING_TOKEN $$NODE $$1" >>/log/writers.log; }
 trap 'say stopped; exit' TERM
-while :; do say wrote; sleep 0.05; done`;
+while :; do say wrote; sleep "$$PAUSE_SECONDS"; done`;
 
-export function writerService(stack: LabStack, more: ServiceText = {}): ServiceText {
+export function writerService(stack: LabStack, more: ServiceText = {}, pauseSeconds = 0.05): ServiceText {
   return {
     image: stack.image("v1"),
     command: ["sh", "-c", WRITER],
-    environment: { SERVICE: "{{.Service.Name}}", NODE: "{{.Node.Hostname}}" },
+    environment: { SERVICE: "{{.Service.Name}}", NODE: "{{.Node.Hostname}}", PAUSE_SECONDS: String(pauseSeconds) },
     volumes: [`${LOG_FOLDER}:/log`],
     stop_grace_period: "2s",
     "x-davit": { on_lease_lost: "stop", lease: `${LEASE_SECONDS}s`, drain: "0s" },

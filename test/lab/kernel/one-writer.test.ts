@@ -30,7 +30,9 @@ test("with cgroup v2, the watchdog kills a task while agent and Docker hang, and
   const stack = new LabStack(cluster, "one");
   const countLines = (): Promise<string> => lab.on("n1", `wc -l <${LOG_FOLDER}/writers.log`);
   expect(await lab.on("n1", "docker info -f '{{.CgroupDriver}} {{.CgroupVersion}}'")).toBe("systemd 2");
-  await submit(stack, { db: writerService(stack), late: writerService(stack) });
+  // Shorter pauses would use up the emulated processor.
+  const writer = writerService(stack, {}, 2);
+  await submit(stack, { db: writer, late: writer });
   for (const service of ["db", "late"]) await untilHealthy(stack, service);
 
   await lab.on("n1", `${HOLD_STARTS}; docker kill $(docker ps -q --filter label=davit.service=one_late)`);
