@@ -1,6 +1,6 @@
 // Runs the simulator with each mutant (a deliberate bug) and prints the invariant and seed that caught it. Exits with 1
 // if a mutant survives, or if the unmodified code violates an invariant. Usage: npm run sim:mutants [-- --seeds N]
-// [--workers N] [--only PART_OF_NAME] [--volumes]
+// [--workers N] [--only PART_OF_NAME] [--volumes] [--pair]
 
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -20,6 +20,7 @@ const { values } = parseArgs({
     workers: { type: "string", default: "2" },
     only: { type: "string", default: "" },
     volumes: { type: "boolean", default: false },
+    pair: { type: "boolean", default: false },
   },
 });
 
@@ -42,7 +43,8 @@ async function run(mutant: Mutant): Promise<Outcome> {
 }
 
 /** Returns the flags that select the simulation which runs the mutant's code. */
-function kindFlags({ actions }: Mutant): readonly string[] {
+function kindFlags({ actions, isAboutPair }: Mutant): readonly string[] {
+  if (isAboutPair === true) return ["--pair"];
   return actions === undefined ? [] : ["--volumes"];
 }
 
@@ -94,9 +96,12 @@ async function watchProgress(child: {
 async function main(): Promise<number> {
   const startedMs = performance.now();
   const chosen = MUTANTS.filter(
-    ({ name, actions }) => name.includes(values.only) && (!values.volumes || actions !== undefined),
+    ({ name, actions, isAboutPair }) =>
+      name.includes(values.only) &&
+      (!values.volumes || actions !== undefined) &&
+      (!values.pair || isAboutPair === true),
   );
-  for (const flags of new Map(chosen.map((mutant) => [mutant.actions === undefined, kindFlags(mutant)])).values()) {
+  for (const flags of new Map(chosen.map((mutant) => [kindFlags(mutant).join(), kindFlags(mutant)])).values()) {
     const sound = await simulate(undefined, ["--seeds", "20", ...flags]);
     if (!sound.isCaught) continue;
     console.log(`the simulator finds something without any mutant: ${sound.message}`);

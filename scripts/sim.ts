@@ -1,12 +1,13 @@
 // Runs the simulator with a range of seeds and prints the violations. Exits with 1 if an invariant is violated, and
 // with 2 on invalid arguments. `--seed` alone runs one seed; with `--seeds` it sets the first seed. Usage: npm run sim
 // -- [--seeds N] [--seed SEED] [--trace] [--json] [--workers N] [--storm SECONDS] [--nodes N] [--faults a,b] [--jobs N]
-// [--stop] [--progress] [--volumes [--actions a,b]]
+// [--stop] [--progress] [--pair] [--volumes [--actions a,b]]
 
 import { parseArgs } from "node:util";
 import { runSeed, type RunOptions } from "../test/sim/run-seed.ts";
 import { ACTION_NAMES } from "../test/sim/volumes/data-operator.ts";
 import { FAULTS } from "../test/sim/workload/faults.ts";
+import { PAIR_FAULTS } from "../test/sim/workload/pair-faults.ts";
 import {
   addSeed,
   addSweep,
@@ -18,7 +19,6 @@ import {
 } from "../test/sim/sweep.ts";
 import type { Sweep } from "../test/sim/sweep.ts";
 
-const FAULT_NAMES = FAULTS.map(({ name }) => name);
 const DEFAULT_SEEDS = 100;
 /**
  * Each worker process runs this many seeds and is then replaced. This limits memory use and lets all workers finish at
@@ -37,12 +37,20 @@ const { values } = parseArgs({
     actions: { type: "string" },
     workers: { type: "string", default: "1" },
     volumes: { type: "boolean", default: false },
+    pair: { type: "boolean", default: false },
     stop: { type: "boolean", default: false },
     trace: { type: "boolean", default: false },
     json: { type: "boolean", default: false },
     progress: { type: "boolean", default: false },
   },
 });
+
+if (values.pair && values.volumes) {
+  console.error("sim: the simulation of volumes has no standby; use either --pair or --volumes");
+  process.exit(2);
+}
+const FAULT_NAMES = [...FAULTS, ...(values.pair ? PAIR_FAULTS : [])].map(({ name }) => name);
+const MODE_FLAG = values.volumes ? "--volumes " : values.pair ? "--pair " : "";
 
 function integerOption(name: "seeds" | "seed" | "storm" | "nodes" | "jobs" | "workers", least: number): number {
   const value = Number(values[name]);
@@ -56,6 +64,7 @@ function optionsOf(seed: number): RunOptions {
     seed,
     isTraced: values.trace,
     isAboutVolumes: values.volumes,
+    hasStandby: values.pair,
     ...(values.storm === undefined ? {} : { stormMs: integerOption("storm", 1) * 1_000 }),
     ...(values.nodes === undefined ? {} : { nodes: integerOption("nodes", 1) }),
     ...(values.jobs === undefined ? {} : { jobs: integerOption("jobs", 0) }),
@@ -78,7 +87,7 @@ function replay(seed: number): number {
   const { violation, lines, hash, nodes, faults } = runSeed(optionsOf(seed));
   if (values.trace) for (const line of lines) console.log(line);
   if (violation !== undefined)
-    console.log(renderViolation({ seed, ...violation, nodes, faults, lines: lines.slice(-30) }, values.volumes));
+    console.log(renderViolation({ seed, ...violation, nodes, faults, lines: lines.slice(-30) }, MODE_FLAG));
   console.log(`hash ${hash}`);
   return violation === undefined ? 0 : 1;
 }
@@ -124,7 +133,7 @@ async function sweepInChildProcess(first: number, count: number): Promise<Sweep>
   const passed = (["storm", "nodes", "faults", "jobs", "actions"] as const).flatMap((name) =>
     values[name] === undefined ? [] : [`--${name}`, values[name]],
   );
-  const flags = (["stop", "volumes"] as const).flatMap((name) => (values[name] ? [`--${name}`] : []));
+  const flags = (["stop", "volumes", "pair"] as const).flatMap((name) => (values[name] ? [`--${name}`] : []));
   const argv = ["--seeds", `${count}`, "--seed", `${first}`, "--json", ...passed, ...flags];
   const child = Bun.spawn([process.execPath, import.meta.filename, ...argv], { stdout: "pipe", stderr: "inherit" });
   const text = await new Response(child.stdout).text();
@@ -145,7 +154,7 @@ async function main(): Promise<number> {
   if (values.json) console.log(renderSweep(sweep));
   else {
     const seconds = (performance.now() - startedMs) / 1_000;
-    for (const found of sweep.violations) console.log(`${renderViolation(found, values.volumes)}\n`);
+    for (const found of sweep.violations) console.log(`${renderViolation(found, MODE_FLAG)}\n`);
     const commands = [...sweep.matrix].map(([command, hits]) => `${command} ${hits}`).sort();
     console.log(values.volumes ? `accepted commands and events: ${commands.join(", ")}` : renderMatrix(sweep.matrix));
     const speed = Math.round(sweep.simulatedMs / 1_000 / seconds);

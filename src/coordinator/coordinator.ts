@@ -386,7 +386,7 @@ export class Coordinator {
         this.#shuttingDownNodes.onSessionClosed(session.node.id);
         this.#presence.contactLost(session.node.id);
       },
-      onRefused: (id, message) => this.#votes.recordRefusal(id, message),
+      onRefused: (id, message, isProven) => this.#votes.recordRefusal(id, message, isProven),
     };
   }
 }

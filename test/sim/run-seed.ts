@@ -10,6 +10,7 @@ import { DeadlineCheck } from "./checks/deadline-check.ts";
 import { LOST_NODE_RULE, ENGINE_DOWN_RULE } from "./checks/loss-checks.ts";
 import { MoveChecks } from "./checks/move-checks.ts";
 import { NetworkChecks } from "./checks/network-checks.ts";
+import { PairChecks } from "./checks/pair-checks.ts";
 import { PlanChecks } from "./checks/plan-checks.ts";
 import { missedPlanSteps, unmetConditions } from "./checks/steady-state-checks.ts";
 import { ViolationRecorder, type Violation } from "./checks/violation.ts";
@@ -17,6 +18,7 @@ import { NEEDLESS_WAIT_RULE } from "./checks/wait-checks.ts";
 import { runVolumeSeed } from "./volumes/run-seed.ts";
 import { type Fault, FaultInjector, FAULTS, type CoverageMatrix } from "./workload/faults.ts";
 import { Operator } from "./workload/operator.ts";
+import { PAIR_FAULTS } from "./workload/pair-faults.ts";
 import { UntrustedClients } from "./workload/untrusted-clients.ts";
 import { ServiceGenerator } from "./workload/services.ts";
 import type { SeededRandom } from "./kernel/seeded-random.ts";
@@ -53,6 +55,8 @@ export type RunOptions = {
   readonly jobs?: number;
   /** Runs the simulation of volumes instead. */
   readonly isAboutVolumes?: boolean;
+  /** Gives the coordinator a standby, and adds the faults and checks of a pair. */
+  readonly hasStandby?: boolean;
   /** The user of that simulation does only these things, and no faults happen unless `faults` names some. */
   readonly actions?: readonly ActionName[];
 };
@@ -95,6 +99,7 @@ class Run {
   readonly #operator: Operator;
   readonly #faults: FaultInjector;
   readonly #untrustedClients: UntrustedClients;
+  readonly #pair: PairChecks | undefined;
   #isActing = true;
 
   constructor(options: RunOptions) {
@@ -115,13 +120,15 @@ class Run {
       leases,
       this.#engines,
       this.#atMostOne,
-      new PlanChecks(this.#findings, this.cluster.machine),
+      new PlanChecks(this.#findings, this.cluster.members),
       jobs,
       network,
       this.#untrustedClients,
       new MoveChecks(this.#findings),
     );
+    this.#pair = PairChecks.of(this.#findings, this.cluster);
     simulation.scheduler.afterEach = () => {
+      this.#pair?.poll();
       leases.poll();
       history.poll();
       network.poll();
@@ -191,6 +198,7 @@ class Run {
     if (this.#findings.first !== undefined) return;
     this.#faults.stop();
     // Act as a user who makes sure that the remaining services can run at all.
+    this.#pair?.awaitRepair();
     if (!this.cluster.run(10_000, this.#hasViolation)) return;
     for (const host of nodes)
       if (state.node.get(host.id)?.confirmedDeadAtMs !== undefined) this.#operator.availability(host, "active");
@@ -201,6 +209,7 @@ class Run {
     this.#checkDueJobsStart();
     this.#operator.suspendAll();
     this.#awaitSteadyState();
+    if (this.#findings.first === undefined) this.#pair?.checkLossOfOneMachine();
   }
 
   /**
@@ -218,6 +227,7 @@ class Run {
   /** Runs until the cluster has been in steady state for STABLE_MS, and reports a violation at the deadline. */
   #awaitSteadyState(): void {
     const { simulation } = this.cluster;
+    if (this.cluster.pair?.wasForced === true) return;
     const begunMs = simulation.nowMs;
     let wanting = this.#unmetConditions();
     let stillSinceMs = simulation.nowMs;
@@ -271,20 +281,22 @@ class RandomSetup {
   readonly areBadImagesMade: boolean;
   readonly actEveryMs: number;
 
-  constructor({ seed, nodes, isTraced, faults }: RunOptions) {
+  constructor({ seed, nodes, isTraced, faults, hasStandby = false }: RunOptions) {
     const first = new Cluster({ seed: `${seed}`, nodes: 0 }).simulation.chance.fork("draw");
     this.cluster = new Cluster({
       seed: `${seed}`,
-      nodes: nodes ?? 1 + first.below(12),
+      nodes: nodes ?? (hasStandby ? first.oneOf(2, 3, 3, 3, 4, 5, 7) : 1 + first.below(12)),
+      hasStandby,
       isTraced: isTraced ?? false,
       drift: first.oneOf(0, 0.0005, 0.002),
     });
     const part = first.oneOf(0.05, 0.2, 0.4, 0.7);
     this.areBadImagesMade = first.happens(0.5);
     this.actEveryMs = first.oneOf(3_000, 8_000, 20_000, 60_000);
+    const known = hasStandby ? [...FAULTS, ...PAIR_FAULTS] : FAULTS;
     this.faults =
       faults === undefined
-        ? FAULTS.filter(() => first.happens(part))
-        : FAULTS.filter((kind) => faults.includes(kind.name));
+        ? known.filter(() => first.happens(part))
+        : known.filter((kind) => faults.includes(kind.name));
   }
 }

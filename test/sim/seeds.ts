@@ -15,13 +15,13 @@ export function seedBlocks(first: number, last: number): readonly (readonly [num
 }
 
 /** Runs the seeds and returns a message for each violation, with the command that reproduces it. */
-export function violationsOf(first: number, last: number, isAboutVolumes = false): readonly string[] {
+export function violationsOf(first: number, last: number, mode?: "volumes" | "pair"): readonly string[] {
   const found: string[] = [];
   for (let seed = first; seed <= last; seed++) {
-    const { violation, lines } = runSeed({ seed, isAboutVolumes });
+    const { violation, lines } = runSeed({ seed, isAboutVolumes: mode === "volumes", hasStandby: mode === "pair" });
     if (violation === undefined) continue;
     const { invariant, sentence } = violation;
-    const flags = `${isAboutVolumes ? "--volumes " : ""}--seed ${seed} --trace`;
+    const flags = `${mode === undefined ? "" : `--${mode} `}--seed ${seed} --trace`;
     found.push(`${invariant}: ${sentence}; npm run sim -- ${flags}\n${lines.slice(-10).join("\n")}`);
   }
   return found;

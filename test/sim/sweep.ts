@@ -2,6 +2,7 @@
 // seeds still run.
 
 import { FAULTS, type CoverageMatrix } from "./workload/faults.ts";
+import { PAIR_FAULTS } from "./workload/pair-faults.ts";
 import { PHASES } from "./workload/phases.ts";
 import { type AtMostOneStats, runSeed, type RunOptions, type RunResult } from "./run-seed.ts";
 
@@ -103,10 +104,14 @@ export function emptyCells(matrix: ReadonlyMap<string, number>): readonly string
 
 /** Renders a table of how often each fault occurred in each phase. */
 export function renderMatrix(matrix: ReadonlyMap<string, number>): string {
-  const width = Math.max(...FAULTS.map(({ name }) => name.length));
+  const faults = [
+    ...FAULTS,
+    ...PAIR_FAULTS.filter(({ name }) => PHASES.some((phase) => matrix.has(`${name}/${phase}`))),
+  ];
+  const width = Math.max(...faults.map(({ name }) => name.length));
   const row = (name: string, cells: readonly string[]): string =>
     `${name.padEnd(width)} ${cells.map((cell) => cell.padStart(12)).join(" ")}`;
-  const rows = FAULTS.map(({ name }) =>
+  const rows = faults.map(({ name }) =>
     row(
       name,
       PHASES.map((phase) => String(matrix.get(`${name}/${phase}`) ?? "-")),
@@ -115,15 +120,15 @@ export function renderMatrix(matrix: ReadonlyMap<string, number>): string {
   return [row("", PHASES), ...rows].join("\n");
 }
 
-/** Renders a violation with the journal lines before it and the command that reproduces it. */
+/** Renders a violation with the journal lines before it and the command that reproduces it. `flags` selects the simulation. */
 export function renderViolation(
   { seed, invariant, sentence, atMs, nodes, faults, lines }: SeedViolation,
-  isAboutVolumes = false,
+  flags = "",
 ): string {
   return [
     `seed ${seed} (${nodes} nodes; ${faults.join(", ")})`,
     ...lines.map((line) => `  ${line}`),
     `VIOLATION ${invariant} at ${(atMs / 1_000).toFixed(3)} s: ${sentence}`,
-    `replay: npm run sim -- ${isAboutVolumes ? "--volumes " : ""}--seed ${seed} --trace`,
+    `replay: npm run sim -- ${flags}--seed ${seed} --trace`,
   ].join("\n");
 }

@@ -5,35 +5,39 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll } from "vitest";
 import { openStore } from "../../src/store/open.ts";
+import { SimMemberStore } from "../sim/fakes/sim-member-store.ts";
 import { SimStore, StoreFile } from "../sim/fakes/sim-store.ts";
 import { SeededRandom } from "../sim/kernel/seeded-random.ts";
 import { Lifetime, Scheduler } from "../sim/kernel/scheduler.ts";
 import { describeStore } from "./contract.ts";
+import { describeMemberStore } from "./member-contract.ts";
 
 const made: string[] = [];
 afterAll(() => {
   for (const dir of made) rmSync(dir, { recursive: true, force: true });
 });
 
-describeStore(
-  "SQLite",
-  () => {
-    const dataDir = mkdtempSync(join(tmpdir(), "davit-contract-"));
-    made.push(dataDir);
-    return { open: async () => (await openStore({ dataDir, clock: { nowMs: () => 1 } })).store };
-  },
-  (asked) => asked,
-);
+function newSqlitePlace() {
+  const dataDir = mkdtempSync(join(tmpdir(), "davit-contract-"));
+  made.push(dataDir);
+  return { open: async () => (await openStore({ dataDir, clock: { nowMs: () => 1 }, isMember: true })).store };
+}
+
+describeStore("SQLite", newSqlitePlace, (asked) => asked);
+describeMemberStore("SQLite", newSqlitePlace, (asked) => asked);
 
 const scheduler = new Scheduler();
-describeStore(
-  "simulated",
-  () => {
-    const file = new StoreFile();
-    return { open: async () => new SimStore(file, scheduler, new SeededRandom("contract"), new Lifetime("test")) };
-  },
-  async (asked) => {
-    scheduler.runUntil(scheduler.nowMs + 1_000);
-    return asked;
-  },
-);
+
+function newSimulatedPlace<Opened>(Kind: new (...input: ConstructorParameters<typeof SimStore>) => Opened) {
+  const file = new StoreFile();
+  return { open: async () => new Kind(file, scheduler, new SeededRandom("contract"), new Lifetime("test")) };
+}
+
+async function settle<Result>(asked: Promise<Result>): Promise<Result> {
+  scheduler.runUntil(scheduler.nowMs + 1_000);
+  return await asked;
+}
+
+describeStore("simulated", () => newSimulatedPlace(SimStore), settle);
+describeStore("simulated member's", () => newSimulatedPlace(SimMemberStore), settle);
+describeMemberStore("simulated", () => newSimulatedPlace(SimMemberStore), settle);

@@ -216,9 +216,7 @@ export class StoreDatabase {
 
   /** Applies the migrations that opening has left out. The standby then needs a copy. */
   migrate(): void {
-    if (this.head().schema === MIGRATIONS.at(-1)?.version) return;
-    this.#migrate();
-    this.onWrite({ head: this.head() });
+    if (this.#migrate().length > 0) this.onWrite({ head: this.head() });
   }
 
   replay(texts: readonly string[]): Head {
@@ -274,8 +272,10 @@ export class StoreDatabase {
     }
   }
 
-  #migrate(): void {
-    migrate(this.#database, MIGRATIONS, (version) => savePreMigrationDatabase(this.#database, this.#path, version));
+  #migrate(): readonly number[] {
+    return migrate(this.#database, MIGRATIONS, (version) =>
+      savePreMigrationDatabase(this.#database, this.#path, version),
+    );
   }
 
   /** Writes the in-use mark to the main file (see `beginEpoch`). A failure changes no data, so it is not reported. */

@@ -89,6 +89,11 @@ export function createTrust(input: TrustInput): Trust {
     storedStateToken: (node, challenge, trustedKeyIds) => sign(node, "agent:held", challenge, trustedKeyIds),
     agentToken: (node, scope) => signAsPrimary(node, scope),
     issuerKeys: input.issuerKeys,
+    epochNonceOf: async (node, token) => {
+      const checks = input.issuerKeys().map((key) => input.verifierOf(key).verify(token));
+      const claims = await Promise.any(checks).catch(() => undefined);
+      return claims?.aud === node.id && claims.scope === "agent:work" ? claims.epochNonce : undefined;
+    },
     checkWelcome: async (node, token, challenge) => {
       const claims = await input.verifierOf(node.agentKey).verify(token);
       // The challenge prevents replay. Expiry is not checked, because the node's clock may be wrong.

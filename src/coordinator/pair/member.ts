@@ -203,8 +203,8 @@ export class Member {
     const primary = this.#roles?.primary;
     if (primary === undefined)
       throw new DavitError("not_found", "cannot switch: there is no standby", { hint: "davit standby add NODE" });
-    const cause = primary.protectionProblem();
-    if (cause === undefined || cause.kind === "no_witness") return;
+    const cause = primary.switchProblem();
+    if (cause === undefined) return;
     const { message, command = "davit standby ls" } = this.#describe(cause);
     throw new DavitError("not_yet", `cannot switch: ${message}`, { hint: command });
   }

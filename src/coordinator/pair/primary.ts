@@ -24,11 +24,10 @@ import { Loop } from "../../ports/loop.ts";
 import type { PairContext } from "./context.ts";
 import { Replicator } from "./replicator.ts";
 import { StandbyLink } from "./standby-link.ts";
-import type { Witnesses } from "./witnesses.ts";
+import { retryDelayMs, type Witnesses } from "./witnesses.ts";
 
 /** After this time, the answer to a heartbeat is nearly useless, and a new connection is tried. */
 const ANSWER_TIMEOUT_MS = 3_000;
-const RETRY_MS = 500;
 
 export type PrimaryEvents = {
   /** Called after each answer and each failed heartbeat. */
@@ -108,22 +107,21 @@ export class Primary {
   }
 
   /** Returns why the standby could not take over even with this member's help, or undefined if it could. */
-  pairingProblem(): PairCause | undefined {
-    const problem = this.#standbyProblem();
-    if (problem !== undefined) return problem;
-    const isReady = isPaired(this.#context.own.head.row) && this.hasLease && this.replicator.error === undefined;
-    return isReady ? undefined : { kind: "copying", detail: this.replicator.error };
+  switchProblem(): PairCause | undefined {
+    const problem = this.protectionProblem();
+    return problem?.kind === "no_witness" ? undefined : problem;
   }
 
   /** Returns why the pair is not protected, or undefined if it is. */
   protectionProblem(): PairCause | undefined {
-    const [problem, facts] = [this.pairingProblem(), this.#facts()];
+    const [problem, facts, { error }] = [this.#standbyProblem(), this.#facts(), this.replicator];
     if (problem !== undefined || facts === undefined) return problem;
+    if (!isPaired(facts.row) || !this.hasLease || error !== undefined) return { kind: "copying", detail: error };
     if (facts.row.votes.length > 1 || facts.isVoteSpent) return { kind: "replacing_vote" };
+    if (!this.replicator.isRowConfirmed) return { kind: "copying" };
     if (hasVoteOnPrimary(facts.row))
       return { kind: nextVoteStep(facts) === undefined ? "no_witness" : "replacing_vote" };
-    if (!isVoteAvailable(facts)) return { kind: "witness_unreachable" };
-    return this.replicator.isRowConfirmed ? undefined : { kind: "copying" };
+    return isVoteAvailable(facts) ? undefined : { kind: "witness_unreachable" };
   }
 
   /** See ConfirmPrimary. */
@@ -224,7 +222,8 @@ export class Primary {
   #renewLease(sentBootMs: number, confirmed: readonly Waiter[]): void {
     this.#leaseEndsBootMs = sentBootMs + PRIMARY_LEASE_MS;
     this.#askAtMs = undefined;
-    if (!this.#mustContinueAlone()) this.#voteFailure = undefined;
+    if (this.#voteFailure !== undefined && !this.#mustContinueAlone())
+      [this.#voteFailure, this.#retryAtMs] = [undefined, 0];
     this.#waiters = this.#waiters.filter((waiter) => !confirmed.includes(waiter));
     for (const { resolve } of confirmed) resolve();
     if (this.#waiters.length > 0) this.#heartbeats.wake();
@@ -281,7 +280,7 @@ export class Primary {
       this.#voteFailure = { kind: "own_disk", detail: reasonOf(error) };
     } finally {
       [this.#isAsking, this.#hasAllVotes] = [false, false];
-      this.#retryAtMs = time.nowMs + RETRY_MS;
+      this.#retryAtMs = time.nowMs + retryDelayMs(this.#voteFailure);
       this.#events.onChange();
     }
   }
@@ -313,7 +312,7 @@ export class Primary {
         log.info("paired with the standby", { standby: own.nameOf(row.standby), vote: own.nameOf(vote.witness) });
     } catch (error) {
       log.warn("cannot create a vote", { reason: reasonOf(error) });
-      this.#retryAtMs = time.nowMs + RETRY_MS;
+      this.#retryAtMs = time.nowMs + retryDelayMs(undefined);
     } finally {
       this.#isChangingVote = false;
     }

@@ -103,7 +103,7 @@ export class Roles {
     const { primary } = this;
     const { own } = this.context;
     if (primary === undefined || this.#isStopped) return;
-    if (own.disk === "full" && primary.pairingProblem() === undefined && primary.answer?.disk === "ok")
+    if (own.disk === "full" && primary.switchProblem() === undefined && primary.answer?.disk === "ok")
       return this.#events.restart("its disk is full, so the standby takes over");
     if (this.isActing) {
       if (!primary.mayAct) this.#events.restart("its standby does not confirm it, and it cannot get the vote");

@@ -20,9 +20,7 @@ import {
 import type { PairCause } from "../../core/pair/status.ts";
 import { MAX_EPOCHS_SENT } from "../keys/start-up.ts";
 import type { PairContext } from "./context.ts";
-import type { Witnesses } from "./witnesses.ts";
-
-const RETRY_MS = 500;
+import { retryDelayMs, type Witnesses } from "./witnesses.ts";
 
 export type StandbyEvents = {
   /** Called with the data of a member that claims to be the primary. Returns false if this process must not follow it. */
@@ -173,7 +171,7 @@ export class Standby {
     const { row } = own.head;
     if (row?.standby !== identity.node || !isPaired(row) || this.#isStopped) return Promise.resolve();
     return (this.#attempt ??= this.#attemptTakeover(row).then((failure) => {
-      [this.#failure, this.#attempt, this.#retryAtMs] = [failure, undefined, time.nowMs + RETRY_MS];
+      [this.#failure, this.#attempt, this.#retryAtMs] = [failure, undefined, time.nowMs + retryDelayMs(failure)];
     }));
   }
 

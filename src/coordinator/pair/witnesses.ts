@@ -23,6 +23,11 @@ const ANSWER_TIMEOUT_MS = 3_000;
 /** A large cluster needs no more candidates than this. */
 const MAX_NODES = 20;
 
+/** Returns the delay before a member asks the witness again. Each try costs synced writes, and a refusal rarely changes. */
+export function retryDelayMs(failure: PairCause | undefined): number {
+  return failure?.kind === "vote_refused" ? 3_000 : 500;
+}
+
 type Link = {
   readonly channel: Channel<CoordinatorFrame, AgentFrame>;
   token: string;

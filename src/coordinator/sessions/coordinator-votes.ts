@@ -12,6 +12,7 @@ import {
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import { STATE_BACKUPS_FOLDER } from "../../core/model/state-backup.ts";
+import { FIRST_PROTOCOL_WITH_EPOCH_PROOF } from "../../core/protocol/agent-features.ts";
 import type { Log } from "../../ports/log.ts";
 import { STATE_DIR } from "../../ssh/paths.ts";
 import type { CommitQueue } from "../commit-queue.ts";
@@ -53,7 +54,9 @@ export class CoordinatorVotes {
   /** If the node refuses this coordinator, returns a message with the command that fixes it. */
   rejectionReasonOf(id: NodeId): string | undefined {
     const node = this.#input.queue.state.node.get(id);
-    return node !== undefined && this.#votes.get(id) === "refuses" ? describeRefusal(node.name) : undefined;
+    return node !== undefined && (this.#votes.get(id) ?? "accepts") !== "accepts"
+      ? describeRefusal(node.name)
+      : undefined;
   }
 
   /** Returns why the coordinator is paused and whether this node accepts it. Undefined if it is not paused. */
@@ -67,14 +70,21 @@ export class CoordinatorVotes {
     this.recount();
   }
 
-  /** Records a node's refusal. `message` is the agent's reason. */
-  recordRefusal(id: NodeId, message: string): void {
-    if (this.#votes.get(id) === "refuses") return;
-    this.#votes.set(id, "refuses");
+  /**
+   * Records a node's refusal. `message` is the agent's reason. Without a proof, the refusal of a node that has ever had
+   * a current agent affects only that node. Otherwise root on some nodes could stop the coordinator.
+   */
+  recordRefusal(id: NodeId, message: string, isProven: boolean): void {
     const { queue, log } = this.#input;
+    const status = queue.state.nodeStatus.get(id);
+    const needsProof = (status?.formerProtocol ?? status?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_EPOCH_PROOF;
+    const vote = isProven || !needsProof ? "refuses" : "unproven";
+    if (this.#votes.get(id) === vote) return;
+    this.#votes.set(id, vote);
     const node = queue.state.node.get(id)?.name ?? id;
     log.warn(`${node} refuses this coordinator`, { reason: message });
-    this.#evaluate();
+    if (vote === "refuses") this.#evaluate();
+    else this.recount();
     if (this.#acceptance.verdict === "refused") return;
     const event = nodeEvent(queue.state, id, "node.refused", describeRefusal(node));
     queue

@@ -17,6 +17,8 @@ const ERROR_CODE_BY_REFUSAL = {
 
 /** Buffers frames so that the handshake can await them one by one. Afterwards it forwards all frames to the session. */
 export class HandshakeReader {
+  /** The agent's refusal, once `next` has rejected because of it. */
+  refusal: RefuseFrame | undefined;
   readonly #frames: AgentFrame[] = [];
   #closeReason: string | undefined;
   #wake: (() => void) | undefined;
@@ -48,8 +50,10 @@ export class HandshakeReader {
     const frame = this.#frames.shift();
     if (frame === undefined) throw new DavitError("unavailable", `cannot connect: ${this.#closeReason ?? "closed"}`);
     if (frame.type === type) return frame as Extract<AgentFrame, { type: Type }>;
-    if (frame.type === "refuse")
+    if (frame.type === "refuse") {
+      this.refusal = frame;
       throw new DavitError(ERROR_CODE_BY_REFUSAL[frame.code], `the agent refused the connection: ${frame.message}`);
+    }
     throw new DavitError("invalid_input", `cannot connect: expected ${type}, got ${frame.type}`);
   }
 

@@ -43,8 +43,8 @@ export interface SessionEvents {
   /** Called with true when the node's host begins to shut down. Called with false each time the agent connects. */
   onLeaving(id: NodeId, isShuttingDown: boolean): void;
   onClosed(session: NodeSession, reason: string): void;
-  /** Called when the agent refuses this coordinator because it has accepted another one. */
-  onRefused(id: NodeId, message: string): void;
+  /** Called when the agent refuses this coordinator because it has accepted another one. `isProven`: it has shown that one's token. */
+  onRefused(id: NodeId, message: string, isProven: boolean): void;
 }
 
 /** Creates and checks the two tokens of a handshake. */
@@ -56,6 +56,8 @@ export interface SessionTrust {
   openToken(node: Node, challenge: string, knownKeys: readonly string[] | undefined): Promise<string>;
   /** Rejects with `unauthenticated` unless the node's key signed this challenge. */
   checkWelcome(node: Node, token: string, challenge: string): Promise<void>;
+  /** Resolves with the epoch's nonce if the cluster's key signed this token to open a session with this node. */
+  epochNonceOf(node: Node, token: string): Promise<string | undefined>;
   /** Returns the public keys (JWK texts) that agents must trust from now on. */
   issuerKeys(): readonly string[];
 }
@@ -111,8 +113,8 @@ export class NodeSession {
     } catch (error) {
       reader.cancelTimeout();
       stream.close(reasonOf(error));
-      if (error instanceof DavitError && error.code === "forked_history")
-        context.events.onRefused(node.id, error.message);
+      if (reader.refusal?.code === "forked_history")
+        context.events.onRefused(node.id, reasonOf(error), await session.#provesOtherEpoch(reader.refusal.proof));
       throw error;
     }
     reader.forwardTo(
@@ -122,6 +124,12 @@ export class NodeSession {
     if (session.#closeReason !== undefined)
       throw new DavitError("unavailable", `cannot connect: ${session.#closeReason}`);
     return session;
+  }
+
+  async #provesOtherEpoch(proof: string | undefined): Promise<boolean> {
+    const { trust, chain } = this.#context;
+    const nonce = proof === undefined ? undefined : await trust.epochNonceOf(this.node, proof);
+    return nonce !== undefined && !chain.some((epoch) => epoch.nonce === nonce);
   }
 
   /** The coordinator's own challenge, which the agent must sign in its `welcome` frame. */

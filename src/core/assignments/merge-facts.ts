@@ -14,16 +14,18 @@ type Facts = Welcome["node"];
  * described is resolved, or that the node now runs an older agent.
  */
 export function mergeFacts(id: NodeId, stored: NodeStatus | undefined, reported: Facts, nowMs: number): NodeStatus {
-  const { conditions: _, uncheckedConditions: __, ...facts } = reported;
+  const { conditions: _, uncheckedConditions: __, formerProtocol: ___, ...facts } = reported;
   const conditions = mergeConditions(stored?.conditions ?? {}, reported, nowMs);
   const lastSeenAtMs = stored?.lastSeenAtMs;
   const hasRecovered = Object.keys(stored?.conditions ?? {}).some((name) => !(name in conditions));
   const recoveredAtMs = hasRecovered ? nowMs : stored?.recoveredAtMs;
+  const formerProtocol = stored?.formerProtocol ?? stored?.protocol ?? 1;
   return {
     lostAtMs: stored?.lostAtMs ?? [],
     ...facts,
     ...(reported.engineVersion === "" && stored !== undefined ? engineFactsOf(stored) : {}),
     id,
+    ...(formerProtocol > (reported.protocol ?? 1) ? { formerProtocol } : {}),
     ...(Object.keys(conditions).length === 0 ? {} : { conditions }),
     ...(lastSeenAtMs === undefined ? {} : { lastSeenAtMs }),
     ...(recoveredAtMs === undefined ? {} : { recoveredAtMs }),

@@ -8,8 +8,9 @@ import type { Node } from "../model/records.ts";
 
 /**
  * A node's latest vote on this coordinator since the coordinator started. A node that was never reached has no vote.
+ * `unproven`: it refuses, but should have proven that another coordinator exists. That counts like no vote.
  */
-export type NodeVote = "accepts" | "refuses";
+export type NodeVote = "accepts" | "refuses" | "unproven";
 
 export type Acceptance = {
   /** `undecided`: some nodes refuse, and neither side has a majority. */

@@ -411,6 +411,8 @@ export type NodeStatus = {
   readonly agentVersion: string;
   /** The PROTOCOL_VERSION of the agent's build (default: 1). */
   readonly protocol?: number;
+  /** The highest protocol version that the node has ever reported, if that is higher than `protocol`. */
+  readonly formerProtocol?: number;
   readonly functionRuntime?: string;
   readonly engineVersion: string;
   readonly engineLabels: Labels;

@@ -33,10 +33,11 @@ export function nextVoteStep(facts: WitnessFacts): VoteStep | undefined {
   const create = { kind: "create", witness: best ?? row.primary } as const;
   const current = row.votes[0]?.witness;
   if (current === undefined || isVoteSpent) return create;
+  if (current === row.primary) return best === undefined ? undefined : create;
   const lostCount = [primary, standby].filter(({ lost }) => lost.includes(current)).length;
   // A witness that one member still reaches is better than none.
   if (best === undefined) return lostCount === 2 ? create : undefined;
-  const isBetter = lostCount > 0 || current === row.primary || best === row.preferredWitness;
+  const isBetter = lostCount > 0 || best === row.preferredWitness;
   return isBetter && best !== current ? create : undefined;
 }
 

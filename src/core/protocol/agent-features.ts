@@ -36,6 +36,9 @@ export const FIRST_PROTOCOL_WITH_ONE_OFFS = 5;
 /** The first protocol version whose agents install the watchdog for tasks with a lease. */
 const FIRST_PROTOCOL_WITH_WATCHDOG = 5;
 
+/** The first protocol version whose agents prove that they have accepted another coordinator. */
+export const FIRST_PROTOCOL_WITH_EPOCH_PROOF = 5;
+
 /** One detector for each template feature that not every agent supports. */
 const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequirement | undefined)[] = [
   ({ container }) =>

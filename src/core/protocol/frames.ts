@@ -150,6 +150,8 @@ export type RefuseFrame = {
   readonly type: "refuse";
   readonly code: "forked_history" | "unauthenticated" | "protocol" | "superseded";
   readonly message: string;
+  /** With `forked_history`: the token with which the other coordinator opened its session. Older agents omit it. */
+  readonly proof?: string;
 };
 
 /**

@@ -38,10 +38,13 @@ export class DeadlineCheck {
     }
   }
 
-  /** Finds nothing while the coordinator is down, paused, or slowed by its disk. */
+  /** Finds nothing while the coordinator is down, paused, or slowed by a disk or its standby. */
   #find(): ReadonlyMap<string, string> {
     const { machine, running, simulation } = this.#cluster;
-    const isSlow = machine.file.health.fault !== undefined || machine.file.health.syncMs > GOOD_STORE.syncMs;
+    const isSlow =
+      this.#cluster.members.some(
+        ({ file }) => file.health.fault !== undefined || file.health.syncMs > GOOD_STORE.syncMs,
+      ) || this.#cluster.pair?.delaysCommits === true;
     if (running === undefined || isSlow || machine.resumedMs > simulation.nowMs) return new Map();
     const found = [...this.#rule.find(running)];
     return new Map(found.map(([key, sentence]) => [`${running.nonce}/${machine.resumedMs}/${key}`, sentence]));

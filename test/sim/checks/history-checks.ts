@@ -58,7 +58,7 @@ export class HistoryChecks extends BaseObserver {
     this.#revisions.set(machine, found);
   }
 
-  override commitPersisted({ machine, nonce }: RunningCoordinator, commit: Commit, revision: number): void {
+  override commitPersisted({ machine }: RunningCoordinator, commit: Commit, revision: number): void {
     const newest = machine.file.chain.at(-1)?.epoch;
     this.#findings.check(
       "S1",
@@ -68,10 +68,13 @@ export class HistoryChecks extends BaseObserver {
     const before = this.#revisions.get(machine) ?? 0;
     this.#findings.check("S1", revision > before, () => `revision ${revision} follows ${before}`);
     this.#revisions.set(machine, revision);
-    this.#durable.set(nonce, revision);
     const changes = this.#changes.get(machine) ?? new Map<number, readonly Change[]>();
     this.#changes.set(machine, changes.set(revision, commit.changes));
     if (changes.size > 500) for (const old of [...changes.keys()].slice(0, 250)) changes.delete(old);
+  }
+
+  override commitCounted({ nonce }: RunningCoordinator, _commit: Commit, revision: number): void {
+    this.#durable.set(nonce, revision);
   }
 
   /** Checks that a change which was acknowledged to a user is on disk. */

@@ -52,8 +52,8 @@ export class JobChecks extends BaseObserver {
     if (container.exitCode === 0) this.#done.add(container.labels["davit.task"] ?? "");
   }
 
-  override commitPersisted({ machine }: RunningCoordinator, commit: Commit): void {
-    if (machine !== this.#cluster.machine) return;
+  override commitCounted({ machine }: RunningCoordinator, commit: Commit): void {
+    if (!this.#cluster.members.includes(machine)) return;
     for (const change of commit.changes) {
       if (change.op === "put" && change.kind === "run") this.#checkRun(change.record);
       if (change.op === "put" && change.kind === "job") this.#checkNextRunTime(change.record);

@@ -97,7 +97,7 @@ export class LeaseChecks extends BaseObserver {
       watch.lookAgainMs = nowMs + POLL_INTERVAL_MS;
       if (watch.failoverSuspended && !failoverSuspended) this.#renew(watch);
       watch.failoverSuspended = failoverSuspended;
-      for (const [id, now] of presence) if (now === "lost") this.#checkLeaseExpired(id, nonce);
+      for (const [id, now] of presence) if (now === "lost") this.#checkLeaseExpired(id, coordinating);
     }
   }
 
@@ -110,10 +110,13 @@ export class LeaseChecks extends BaseObserver {
     }
   }
 
-  #checkLeaseExpired(id: NodeId, nonce: string): void {
+  /** In a pair, the acting coordinator must also respect the leases that the other member has granted. */
+  #checkLeaseExpired(id: NodeId, coordinating: RunningCoordinator): void {
     const host = this.#hostOf.get(id);
     const core = host?.core;
-    if (host === undefined || core === undefined || core.epochs.newest?.nonce !== nonce) return;
+    if (host === undefined || core === undefined) return;
+    const isActingMember = this.#cluster.pair !== undefined && coordinating === this.#cluster.running;
+    if (core.epochs.newest?.nonce !== coordinating.nonce && !isActingMember) return;
     // A paused virtual machine does not notice that its lease has expired.
     if (host.clock.hasStoodStillWithin(LEASE_MS * 2)) return;
     const leftMs = core.lease.endsBootMs - host.clock.bootMs();

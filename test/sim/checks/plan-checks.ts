@@ -25,7 +25,7 @@ const ROUNDING_MS = 5;
 
 export class PlanChecks extends BaseObserver {
   readonly #findings: ViolationRecorder;
-  readonly #machine: CoordinatorMachine;
+  readonly #members: readonly CoordinatorMachine[];
   #state: MutableState | undefined;
   #coordinating: RunningCoordinator | undefined;
   /** The failed rollouts, as `<service>/<version>/<force>`. An entry remains until a user changes the service. */
@@ -34,11 +34,11 @@ export class PlanChecks extends BaseObserver {
   readonly #parallelism: ParallelismChecks;
   readonly #withdrawnMs = new Map<string, number>();
 
-  /** `machine` is the coordinator to check. Other machines start from old data and make no decisions. */
-  constructor(findings: ViolationRecorder, machine: CoordinatorMachine) {
+  /** `members` are the coordinators to check. Other machines start from old data and make no decisions. */
+  constructor(findings: ViolationRecorder, members: readonly CoordinatorMachine[]) {
     super();
     this.#findings = findings;
-    this.#machine = machine;
+    this.#members = members;
     this.#trials = new TrialChecks(findings);
     this.#parallelism = new ParallelismChecks(findings, {
       policyOf: (state, service) => this.#policyOf(state, service),
@@ -50,15 +50,15 @@ export class PlanChecks extends BaseObserver {
   }
 
   override coordinatorStarted(coordinating: RunningCoordinator): void {
-    if (coordinating.machine !== this.#machine) return;
+    if (!this.#members.includes(coordinating.machine)) return;
     this.#state = copyState(coordinating.queue.state);
     this.#coordinating = coordinating;
     this.#trials.restart();
     for (const key of this.#failed) if (!hasFailedDurably(coordinating.queue.state, key)) this.#failed.delete(key);
   }
 
-  override commitPersisted(coordinating: RunningCoordinator): void {
-    if (coordinating.machine === this.#machine) this.#trials.markDurable();
+  override commitCounted(coordinating: RunningCoordinator): void {
+    if (this.#members.includes(coordinating.machine)) this.#trials.markDurable();
   }
 
   override commitSubmitted(coordinating: RunningCoordinator, commit: Commit): void {
@@ -106,7 +106,7 @@ export class PlanChecks extends BaseObserver {
 
   /** The coordinator's time without wall clock steps, which do not count as elapsed time. */
   get #nowMs(): number {
-    return this.#machine.clock.steadyMs();
+    return this.#coordinating?.machine.clock.steadyMs() ?? 0;
   }
 
   #checkTaskChange(state: MutableState, before: Task | undefined, task: Task): void {

@@ -5,6 +5,7 @@ export type Violation = { readonly invariant: string; readonly sentence: string;
 export class ViolationRecorder {
   readonly #now: () => number;
   #first: Violation | undefined;
+  readonly #waived: RegExp[] = [];
 
   constructor(now: () => number) {
     this.#now = now;
@@ -14,7 +15,13 @@ export class ViolationRecorder {
     return this.#first;
   }
 
+  /** Ignores these invariants from now on, because something has happened after which davit does not promise them. */
+  waive(invariants: RegExp): void {
+    this.#waived.push(invariants);
+  }
+
   report(invariant: string, sentence: string): void {
+    if (this.#waived.some((pattern) => pattern.test(invariant))) return;
     this.#first ??= { invariant, sentence, atMs: this.#now() };
   }
 

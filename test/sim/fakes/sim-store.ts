@@ -6,6 +6,7 @@ import { DavitError, DiskFullError } from "../../../src/core/model/errors.ts";
 import type { Epoch } from "../../../src/core/model/lease.ts";
 import type { AuditEntry, DavitEvent } from "../../../src/core/model/records.ts";
 import { applyChanges, copyState, emptyState, type MutableState } from "../../../src/core/model/world.ts";
+import type { PairRow } from "../../../src/core/pair/row.ts";
 import type { Commit, CommitResult, Precondition, LoadedState, Store } from "../../../src/ports/store.ts";
 import { combineRefusals, type Refusal } from "../../../src/core/model/refusals.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
@@ -13,6 +14,8 @@ import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
 
 /** The number of events, and of audit entries, that the real store keeps. */
 export const KEPT_ENTRIES = 10_000;
+
+export const SIM_SCHEMA = 15;
 
 export type StoreHealth = {
   readonly syncMs: number;
@@ -48,6 +51,15 @@ export class StoreFile {
   /** The transaction that is written but not synced. There is at most one, because only one commit is in flight. */
   unsynced: LogEntry | undefined;
   health: StoreHealth = GOOD_STORE;
+  row: PairRow | undefined;
+  position = 0;
+  schema = SIM_SCHEMA;
+  /** The last revision of each epoch, by nonce. It shows whether the file contains a given commit. */
+  lastRevisions: Record<string, number> = {};
+  /** The small files beside the database. */
+  readonly files = new Map<string, string>();
+  /** How many databases were kept because a takeover had overruled them. */
+  replacedCount = 0;
   onDurable: DurableCallback = () => {};
   /** Called for each transaction when it is submitted, before anything is written. */
   onSubmit: (commit: Commit) => void = () => {};
@@ -71,6 +83,47 @@ export class StoreFile {
     const entry = this.unsynced;
     if (entry === undefined) return;
     this.unsynced = undefined;
+    this.apply(entry);
+    this.onDurable(entry.commit, entry.revision, this.state);
+  }
+
+  /** Checks a commit, and numbers it and its history. */
+  prepare(commit: Commit): LogEntry {
+    this.checkEpoch(commit.epoch);
+    for (const guard of commit.preconditions) checkPrecondition(this.state, guard);
+    for (const change of commit.changes) if (change.op === "put") checkIntegers(change.kind, change.record);
+    const revision = this.revision + 1;
+    const { atMs } = commit;
+    return {
+      commit,
+      revision,
+      events: commit.events.map((draft, at) => ({ ...draft, revision, seq: this.eventSeq + at + 1, atMs })),
+      audit: commit.audit.map((draft, at) => ({ ...draft, revision, seq: this.auditSeq + at + 1, atMs })),
+    };
+  }
+
+  checkEpoch(epoch: number): void {
+    if (epoch !== newestEpoch(this)) throw staleCoordinatorError(epoch, newestEpoch(this));
+  }
+
+  addEpoch(next: Epoch): void {
+    if (next.epoch !== newestEpoch(this) + 1) throw staleCoordinatorError(next.epoch, newestEpoch(this));
+    this.chain = [...this.chain, next];
+  }
+
+  addRefusals(epoch: number, refusals: readonly Refusal[]): void {
+    this.checkEpoch(epoch);
+    const { replacedSeqs: gone, entries } = combineRefusals(
+      this.audit.filter(({ outcome }) => outcome === "refused"),
+      refusals,
+    );
+    const { revision } = this;
+    this.audit = this.audit.filter(({ seq }) => !gone.includes(seq));
+    this.audit.push(...entries.map((entry) => ({ ...entry, revision, seq: (this.auditSeq += 1) })));
+  }
+
+  apply(entry: LogEntry): void {
+    this.lastRevisions[this.chain.at(-1)?.nonce ?? ""] = entry.revision;
     applyChanges(this.state, entry.commit.changes);
     this.revision = entry.revision;
     this.events.push(...entry.events);
@@ -79,7 +132,6 @@ export class StoreFile {
     this.auditSeq = entry.audit.at(-1)?.seq ?? this.auditSeq;
     if (this.events.length > 2 * KEPT_ENTRIES) this.events.splice(0, this.events.length - KEPT_ENTRIES);
     if (this.audit.length > 2 * KEPT_ENTRIES) this.audit.splice(0, this.audit.length - KEPT_ENTRIES);
-    this.onDurable(entry.commit, entry.revision, this.state);
   }
 
   /** A process crash loses nothing, because the operating system already has the written data. */
@@ -125,9 +177,7 @@ export class SimStore implements Store {
 
   beginEpoch(next: Epoch): Promise<void> {
     return this.#afterDiskDelay(() => {
-      const newest = newestEpoch(this.#file);
-      if (next.epoch !== newest + 1) throw staleCoordinatorError(next.epoch, newest);
-      this.#file.chain = [...this.#file.chain, next];
+      this.#file.addEpoch(next);
       this.#file.onEpoch(this.#file.chain);
     });
   }
@@ -141,7 +191,7 @@ export class SimStore implements Store {
       this.#scheduler.after(waitMs * this.#chance.fraction(), this.#lifetime, () => {
         try {
           if (isFull) throw new DiskFullError("the coordinator's disk is full");
-          this.#write(commit);
+          file.unsynced = file.prepare(commit);
         } catch (error) {
           reject(error);
           return;
@@ -163,7 +213,7 @@ export class SimStore implements Store {
 
   putSetting(epoch: number, name: string, value: string): Promise<void> {
     return this.#afterDiskDelay(() => {
-      if (epoch !== newestEpoch(this.#file)) throw staleCoordinatorError(epoch, newestEpoch(this.#file));
+      this.#file.checkEpoch(epoch);
       this.#file.settings.set(name, value);
     });
   }
@@ -189,37 +239,11 @@ export class SimStore implements Store {
   }
 
   recordRefusals(epoch: number, refusals: readonly Refusal[]): Promise<void> {
-    const file = this.#file;
-    return this.#afterDiskDelay(() => {
-      if (epoch !== newestEpoch(file)) throw staleCoordinatorError(epoch, newestEpoch(file));
-      const { replacedSeqs: gone, entries } = combineRefusals(
-        file.audit.filter(({ outcome }) => outcome === "refused"),
-        refusals,
-      );
-      const { revision } = file;
-      file.audit = file.audit.filter(({ seq }) => !gone.includes(seq));
-      file.audit.push(...entries.map((entry) => ({ ...entry, revision, seq: (file.auditSeq += 1) })));
-    });
+    return this.#afterDiskDelay(() => this.#file.addRefusals(epoch, refusals));
   }
 
   close(): Promise<void> {
     return this.#afterDiskDelay(() => this.#file.sync());
-  }
-
-  #write(commit: Commit): void {
-    const file = this.#file;
-    const newest = newestEpoch(file);
-    if (commit.epoch !== newest) throw staleCoordinatorError(commit.epoch, newest);
-    for (const guard of commit.preconditions) checkPrecondition(file.state, guard);
-    for (const change of commit.changes) if (change.op === "put") checkIntegers(change.kind, change.record);
-    const revision = file.revision + 1;
-    const { atMs } = commit;
-    file.unsynced = {
-      commit,
-      revision,
-      events: commit.events.map((draft, at) => ({ ...draft, revision, seq: file.eventSeq + at + 1, atMs })),
-      audit: commit.audit.map((draft, at) => ({ ...draft, revision, seq: file.auditSeq + at + 1, atMs })),
-    };
   }
 
   #afterDiskDelay<Result>(work: () => Result): Promise<Result> {

@@ -16,6 +16,8 @@ export class HostClock {
   #bootedMs: number;
   #wallOffsetMs = 0;
   #boots = 0;
+  /** Tells the boots of two machines apart. */
+  bootPrefix = "boot";
   #undetectedStepsMs = 0;
   /** The simulation times between which the boot clock last stood still. */
   #standstill = { fromMs: -Infinity, untilMs: -Infinity, lengthMs: 0 };
@@ -67,7 +69,7 @@ export class HostClock {
   }
 
   bootId(): string {
-    return `boot ${this.#boots}`;
+    return `${this.bootPrefix} ${this.#boots}`;
   }
 
   /** Returns the wall clock time without steps, except for those that can no longer be detected. */

@@ -6,7 +6,7 @@ import { BLOCK_TIMEOUT_MS, seedBlocks, violationsOf } from "../seeds.ts";
 test.each(seedBlocks(1, 40))(
   "under random commands and faults, no write is lost and no task starts from outdated data (seeds %i to %i)",
   (first, last) => {
-    expect(violationsOf(first, last, true)).toEqual([]);
+    expect(violationsOf(first, last, "volumes")).toEqual([]);
   },
   BLOCK_TIMEOUT_MS,
 );

@@ -16,4 +16,6 @@ export type Mutant = {
   readonly jobs?: number;
   /** The user's actions that expose the bug. If present, the simulation of volumes runs. */
   readonly actions?: readonly ActionName[];
+  /** The bug needs a standby coordinator. */
+  readonly isAboutPair?: true;
 };

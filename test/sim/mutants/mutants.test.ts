@@ -3,6 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import { FAULTS } from "../workload/faults.ts";
+import { PAIR_FAULTS } from "../workload/pair-faults.ts";
 import type { Mutant } from "./mutant.ts";
 import { MUTANTS } from "./mutants.ts";
 import { mutate, readCode } from "./mutate.ts";
@@ -15,7 +16,7 @@ describe("mutants", () => {
     (_, mutant) => {
       const { path, text } = mutate(mutant, CODE);
       expect(text).not.toBe(CODE.files.find((file) => file.path === path)?.text);
-      const known = FAULTS.map(({ name }) => name);
+      const known = [...FAULTS, ...(mutant.isAboutPair === true ? PAIR_FAULTS : [])].map(({ name }) => name);
       for (const fault of mutant.faults ?? []) expect(known).toContain(fault);
     },
   );

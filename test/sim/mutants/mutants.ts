@@ -5,6 +5,7 @@
 import { AT_MOST_ONE_MUTANTS } from "./at-most-one-mutants.ts";
 import { JOB_MUTANTS } from "./job-mutants.ts";
 import { MOVE_MUTANTS } from "./move-mutants.ts";
+import { PAIR_MUTANTS } from "./pair-mutants.ts";
 import { ROUTE_MUTANTS } from "./route-mutants.ts";
 import type { Mutant } from "./mutant.ts";
 import { TRIAL_MUTANTS } from "./trial-mutants.ts";
@@ -356,4 +357,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...ROUTE_MUTANTS,
   ...MOVE_MUTANTS,
   ...VOLUME_MUTANTS,
+  ...PAIR_MUTANTS,
 ];

@@ -11,9 +11,12 @@ import type { Host } from "../world/host.ts";
 import { phasesOf, type Phase } from "./phases.ts";
 import type { UntrustedClients } from "./untrusted-clients.ts";
 
+/** In a pair, `machine` is either member. */
+type FaultTarget = Pick<Cluster, "simulation" | "machine" | "pair">;
+
 /** Starts a fault. Returns a function that ends it, or undefined if it needs none. */
 type StartFault = (
-  cluster: Cluster,
+  cluster: FaultTarget,
   host: Host,
   chance: SeededRandom,
   strangers: UntrustedClients,
@@ -278,7 +281,7 @@ export const FAULTS: readonly Fault[] = [
   ...WATCHDOGS,
 ];
 
-function fault(name: string, everyMs: number, lastsMs: number, begin: StartFault): Fault {
+export function fault(name: string, everyMs: number, lastsMs: number, begin: StartFault): Fault {
   return { name, everyMs, lastsMs, begin };
 }
 
@@ -313,12 +316,14 @@ export class FaultInjector {
   }
 
   #inject(kind: Fault): void {
-    const { simulation, nodes, state } = this.#cluster;
-    const host = this.#chance.pick(nodes);
+    const { simulation, nodes, state, pair } = this.#cluster;
+    const witness = pair !== undefined && this.#chance.happens(0.3) ? pair.witness : undefined;
+    const host = witness ?? this.#chance.pick(nodes);
     if (host === undefined) return;
-    simulation.journal.write("fault", `${kind.name} (${host.name})`);
+    const machine = (pair === undefined ? undefined : this.#chance.pick(pair.machines)) ?? this.#cluster.machine;
+    simulation.journal.write("fault", `${kind.name} (${host.name}${pair === undefined ? "" : `, ${machine.address}`})`);
     for (const phase of phasesOf(state)) this.#count(kind.name, phase);
-    const end = kind.begin(this.#cluster, host, this.#chance, this.#untrustedClients);
+    const end = kind.begin({ simulation, machine, pair }, host, this.#chance, this.#untrustedClients);
     if (end === undefined) return;
     simulation.scheduler.after(this.#chance.exponential(kind.lastsMs), undefined, () => {
       if (this.#isOver) return;
@@ -334,14 +339,17 @@ export class FaultInjector {
 
   /** Ends all faults. */
   stop(): void {
-    const { simulation, machine, nodes } = this.#cluster;
+    const { simulation, members, nodes } = this.#cluster;
     this.#isOver = true;
     simulation.journal.write("fault", "all faults are over");
     simulation.network.healAll();
-    machine.file.health = GOOD_STORE;
-    machine.crashPoints.clear();
-    machine.resume();
-    machine.powerOn();
+    for (const machine of members) {
+      machine.file.health = GOOD_STORE;
+      machine.crashPoints.clear();
+      machine.clock.standStill(0);
+      machine.resume();
+      machine.powerOn();
+    }
     for (const host of nodes) {
       host.crashPoints.clear();
       host.files.health = GOOD_DISK;

@@ -228,6 +228,7 @@ export class Operator {
     const members = nodes.filter((host) => state.node.has(host.id));
     const host = this.#chance.pick(members);
     if (host === undefined || members.length <= nodes.length / 2 || members.length < 2) return;
+    if (this.#cluster.pair?.hosts.includes(host) === true) return;
     if (this.#chance.happens(0.5)) return this.#remove(host);
     this.availability(host, "drain");
     simulation.scheduler.after(DRAIN_WAIT_MS, undefined, () => {

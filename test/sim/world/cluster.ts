@@ -1,4 +1,4 @@
-// Builds a simulated cluster in virtual time: one coordinator machine, and hosts that have already joined.
+// Builds a simulated cluster in virtual time: one coordinator machine or a pair of them, and hosts that have already joined.
 
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Change } from "../../../src/core/model/records.ts";
@@ -10,6 +10,7 @@ import { StoreFile } from "../fakes/sim-store.ts";
 import { issuerKey, publicKey } from "../fakes/trust.ts";
 import { CoordinatorMachine, type RunningCoordinator } from "./coordinator-machine.ts";
 import { Host } from "./host.ts";
+import { SimPair } from "./pair.ts";
 import { CLUSTER_ID, Simulation } from "./simulation.ts";
 
 const POOL = "10.210.0.0/16";
@@ -23,13 +24,17 @@ export type ClusterOptions = {
   readonly drift?: number;
   /** Default: true. */
   readonly hasOldAgents?: boolean;
+  /** The coordinator belongs to n1, and gets a standby that belongs to n2. */
+  readonly hasStandby?: boolean;
 };
 
 export class Cluster {
   readonly simulation: Simulation;
   /** The hosts, by address. */
   readonly hosts = new Map<string, Host>();
-  readonly machine: CoordinatorMachine;
+  /** The one coordinator machine, or both of a pair. */
+  readonly members: readonly [CoordinatorMachine, ...CoordinatorMachine[]];
+  readonly pair: SimPair | undefined;
   /** Stale coordinators, which were started from an old copy of the data. */
   readonly oldMachines: CoordinatorMachine[] = [];
   readonly #drift: number;
@@ -40,8 +45,8 @@ export class Cluster {
     const chance = this.simulation.chance.fork("cluster");
     const file = new StoreFile();
     applyChanges(file.state, initialRecords(this.simulation.nowMs));
-    this.machine = new CoordinatorMachine(this.simulation, "coordinator", file, this.hosts, this.#randomClockRate());
-    const nowMs = this.machine.clock.nowMs();
+    const first = new CoordinatorMachine(this.simulation, "coordinator", file, this.hosts, this.#randomClockRate());
+    const nowMs = first.clock.nowMs();
     for (let number = 1; number <= plan.nodes; number++) {
       const host = this.#addHost(number, chance.oneOf(2, 4, 8), plan.hasOldAgents !== false && number % 4 === 0);
       const labels = { disk: chance.oneOf("ssd", "hdd"), zone: chance.oneOf("a", "b") };
@@ -49,12 +54,20 @@ export class Cluster {
       host.meshAddress = meshAddress(parseCidr(POOL), record.subnet);
       applyChanges(file.state, [{ op: "put", kind: "node", record }]);
     }
+    this.pair = plan.hasStandby === true ? new SimPair(this.simulation, first, this.hosts) : undefined;
+    this.members = this.pair?.machines ?? [first];
   }
 
   /** Starts the coordinator and all agents. */
   start(): void {
     this.machine.start();
+    this.pair?.start();
     for (const host of this.hosts.values()) host.startAgent();
+  }
+
+  /** The coordinator's machine. In a pair, it is the member on which a coordinator started last. */
+  get machine(): CoordinatorMachine {
+    return this.pair?.current ?? this.members[0];
   }
 
   get nodes(): readonly Host[] {
@@ -67,7 +80,7 @@ export class Cluster {
 
   /** The durably committed state. */
   get state(): State {
-    return this.machine.file.state;
+    return this.pair?.state ?? this.machine.file.state;
   }
 
   run(forMs: number, stop: () => boolean = () => false): boolean {

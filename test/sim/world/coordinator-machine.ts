@@ -1,11 +1,13 @@
 // Simulates the coordinator's machine, which runs the real coordinator on a fake store, clock and network. The
-// coordinator can be killed, lose power and be restarted.
+// coordinator can be killed, lose power and be restarted. In a pair there are two such machines (see pair.ts).
 
 import { assembleCoordinator, initializeState } from "../../../src/coordinator/assemble.ts";
 import type { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
 import type { Controller, ControllerContext } from "../../../src/coordinator/controllers/controller.ts";
 import { ControllerRunner } from "../../../src/coordinator/controllers/runner.ts";
+import type { Trust } from "../../../src/coordinator/keys/trust.ts";
 import type { Coordinator } from "../../../src/coordinator/coordinator.ts";
+import { Member } from "../../../src/coordinator/pair/member.ts";
 import type { Command, CommandContext } from "../../../src/core/commands/command.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom } from "../../../src/core/model/ids.ts";
@@ -13,16 +15,20 @@ import type { EpochChain } from "../../../src/core/model/lease.ts";
 import type { IssuerKey, Node } from "../../../src/core/model/records.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { AgentDialer, ControlStream } from "../../../src/ports/node-session.ts";
+import type { AcceptedStream, DialedStream, PairNetwork } from "../../../src/ports/pair.ts";
+import type { Store } from "../../../src/ports/store.ts";
 import { nextRunTime } from "../fakes/calendar.ts";
 import { Connection } from "../fakes/connection.ts";
 import type { NetworkMachine } from "../fakes/network.ts";
-import { SimStore, type StoreFile } from "../fakes/sim-store.ts";
+import { SimMemberStore } from "../fakes/sim-member-store.ts";
+import { SIM_SCHEMA, SimStore, type StoreFile } from "../fakes/sim-store.ts";
 import { issuerKey, signerBy, simHasher, verifierOf } from "../fakes/trust.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
 import { HostClock } from "../kernel/host-clock.ts";
 import { CrashPoints } from "../kernel/crash-points.ts";
 import { Lifetime } from "../kernel/scheduler.ts";
 import type { Host } from "./host.ts";
+import type { SimPair } from "./pair.ts";
 import type { Simulation } from "./simulation.ts";
 
 const RESTART_MS = 1_000;
@@ -43,6 +49,8 @@ export type RunningCoordinator = {
   readonly queue: CommitQueue;
   readonly coordinator: Coordinator;
   readonly runner: ControllerRunner;
+  readonly trust: Trust;
+  readonly store: Store;
   readonly clock: Clock;
   readonly startedMs: number;
 };
@@ -60,6 +68,14 @@ export class CoordinatorMachine implements NetworkMachine {
   #machine: Lifetime | undefined = new Lifetime("coordinator's machine");
   #process: Lifetime | undefined;
   #running: RunningCoordinator | undefined;
+  /** The connections that the other member of a pair has opened to this one. */
+  readonly #accepted = new Set<Connection>();
+  #member: Member | undefined;
+  #isEnding = false;
+  /** Set if this machine is one of the two members of a pair. */
+  pair: SimPair | undefined;
+  /** The newest schema of this machine's davit. */
+  newestSchema = SIM_SCHEMA;
   /** Whether the coordinator is restarted when it exits. */
   isSupervised = true;
   /** While set, the coordinator does not start. */
@@ -88,14 +104,17 @@ export class CoordinatorMachine implements NetworkMachine {
     simulation.network.add(this);
     file.onEpoch = (chain) => simulation.observers.forEach((witness) => witness.epochStarted(chain));
     file.onSubmit = (commit) => {
-      const running = this.#running;
+      const { running } = this;
       if (running !== undefined) for (const witness of simulation.observers) witness.commitSubmitted(running, commit);
       this.crashPoints.reach("submitted");
     };
     file.onDurable = (commit, revision, state) => {
       const running = this.#running;
-      if (running !== undefined)
+      if (running !== undefined && running.lifetime === this.#process) {
         for (const witness of simulation.observers) witness.commitPersisted(running, commit, revision, state);
+        if (this.pair !== undefined) this.pair.commitPersisted(running, commit, revision);
+        else for (const witness of simulation.observers) witness.commitCounted(running, commit, revision);
+      }
       this.crashPoints.reach("durable");
     };
   }
@@ -107,7 +126,17 @@ export class CoordinatorMachine implements NetworkMachine {
   /** The coordinator once it has started its epoch, or undefined if none is running. */
   get running(): RunningCoordinator | undefined {
     // While a new process is still starting, #running refers to the previous one.
-    return this.#process?.isAlive === true && this.#running?.lifetime === this.#process ? this.#running : undefined;
+    const isCurrent = this.#process?.isAlive === true && this.#running?.lifetime === this.#process;
+    return isCurrent && !this.#isEnding ? this.#running : undefined;
+  }
+
+  /** The member of a pair, once the process has read its files. */
+  get member(): Member | undefined {
+    return this.#process?.isAlive === true ? this.#member : undefined;
+  }
+
+  get isPaused(): boolean {
+    return (this.#process?.pausedUntilMs ?? 0) > this.#simulation.nowMs;
   }
 
   get lifetime(): Lifetime | undefined {
@@ -120,8 +149,9 @@ export class CoordinatorMachine implements NetworkMachine {
     const lifetime = new Lifetime("coordinator", this.#machine);
     this.#process = lifetime;
     this.resumedMs = 0;
+    [this.#member, this.#isEnding] = [undefined, false];
     this.#startProcess(lifetime).catch((error: unknown) => {
-      if (!lifetime.isAlive) return;
+      if (!lifetime.isAlive || this.#isEnding) return;
       this.#log(`cannot start: ${String(error)}`);
       this.kill();
     });
@@ -131,14 +161,19 @@ export class CoordinatorMachine implements NetworkMachine {
     const { scheduler, journal } = this.#simulation;
     const clock = this.clock.portOf(lifetime);
     const chance = this.chance.fork(`life ${scheduler.count}`);
-    const store = new SimStore(this.file, scheduler, chance.fork("store"), lifetime);
+    const store =
+      this.pair === undefined
+        ? new SimStore(this.file, scheduler, chance.fork("store"), lifetime)
+        : await this.#untilPrimary(this.pair, lifetime, chance);
     const loaded = await store.load();
+    this.pair?.loaded(this, loaded);
+    const member = this.#member;
     const fatal = (error: DavitError): void => this.#handleFatalError(lifetime, error);
     const begun = await initializeState({ store, loaded, clock, random: chance.port, fatal });
     const { queue, chain, epoch } = begun;
     const log = journal.logOf(this.address);
     let keys = 0;
-    const { coordinator, controllers } = assembleCoordinator({
+    const { coordinator, controllers, trust } = assembleCoordinator({
       ...begun,
       clock,
       random: chance.fork("plan").port,
@@ -151,8 +186,10 @@ export class CoordinatorMachine implements NetworkMachine {
       newIssuerKey: async () => issuerKey(`issuer-${epoch.epoch}-${++keys}`, clock.nowMs()),
       unseal: (sealed) => sealed,
       onNodeRemoved: () => {},
+      confirmPrimary: () => member?.confirmPrimary(),
       fatal,
     });
+    if (this.#isEnding) return;
     const runner = new ControllerRunner([...controllers, ...this.moreControllers(coordinator.context, lifetime)], log);
     this.#running = {
       machine: this,
@@ -162,6 +199,8 @@ export class CoordinatorMachine implements NetworkMachine {
       queue,
       coordinator,
       runner,
+      trust,
+      store,
       clock,
       startedMs: scheduler.nowMs,
     };
@@ -170,10 +209,50 @@ export class CoordinatorMachine implements NetworkMachine {
     runner.start();
   }
 
+  async #untilPrimary(pair: SimPair, lifetime: Lifetime, chance: SeededRandom): Promise<Store> {
+    const { scheduler, journal } = this.#simulation;
+    const own = new SimMemberStore(this.file, scheduler, chance.fork("store"), lifetime, this.newestSchema);
+    own.onReplay = (step) => this.crashPoints.reach(step);
+    const network: PairNetwork = {
+      dialMember: (node) => this.#dialMember(lifetime, pair.machineOf(node.id)),
+      dialAgent: (node) => this.#dial(lifetime, node, undefined),
+      signerOf: (known) => signerBy(() => newestKey(known())),
+      sendLayers: (node, images, _state, onProgress) => pair.sendLayers(lifetime, node.id, images, onProgress),
+    };
+    this.#member = await Member.start({
+      store: own,
+      network,
+      clock: this.clock.portOf(lifetime),
+      random: chance.fork("pair").port,
+      log: journal.logOf(this.address),
+      restart: (error) => this.#handleFatalError(lifetime, error),
+    });
+    const store = await this.#member.untilPrimary();
+    return {
+      ...store,
+      commit: async (commit) => {
+        const result = await store.commit(commit);
+        pair.commitCounted(commit);
+        return result;
+      },
+    };
+  }
+
+  /** Ends a member as the real main.ts does: it stops the controllers, hands over, and exits. */
+  #endMember(reason: string): void {
+    if (this.#isEnding) return;
+    const [running, lifetime] = [this.running, this.#process];
+    this.#isEnding = true;
+    running?.runner.stop(reason);
+    const exit = (): void => void this.#simulation.scheduler.after(1, lifetime, () => this.kill());
+    void Promise.resolve(this.#member?.stop()).then(exit);
+  }
+
   /** Handles a fatal error of the coordinator. */
   #handleFatalError(lifetime: Lifetime, error: DavitError): void {
     if (!lifetime.isAlive) return;
     this.#log(`ends: ${error.message}`);
+    if (this.pair !== undefined) return queueMicrotask(() => this.#endMember(error.message));
     if (error.code === "forked_history") this.refused = error.message;
     // The real main.ts stops the controllers and then exits.
     this.#simulation.scheduler.after(1, lifetime, () => this.kill());
@@ -201,11 +280,16 @@ export class CoordinatorMachine implements NetworkMachine {
     lifetime.end();
     for (const connection of this.#connections) connection.processEnded("coordinator");
     this.#connections.clear();
+    for (const connection of this.#accepted) connection.processEnded("agent");
+    this.#accepted.clear();
     if (this.isSupervised) this.#simulation.scheduler.after(afterMs, this.#machine, () => this.start());
   }
 
   /** Simulates SIGTERM. The coordinator notifies the nodes before it exits. */
   stop(): void {
+    const { pair, lifetime } = this;
+    if (pair !== undefined)
+      return void this.#simulation.scheduler.after(0, lifetime, () => this.#endMember("stopping"));
     const { running } = this;
     if (running === undefined) return;
     running.runner.stop("the coordinator is stopping; containers keep running");
@@ -236,6 +320,7 @@ export class CoordinatorMachine implements NetworkMachine {
     this.#machine.end();
     this.#machine = undefined;
     this.#connections.clear();
+    this.#accepted.clear();
     this.#simulation.network.notifyChange();
   }
 
@@ -277,9 +362,32 @@ export class CoordinatorMachine implements NetworkMachine {
     };
   }
 
-  async #dial(lifetime: Lifetime, target: Node, via: Node | undefined): Promise<ControlStream> {
+  /** Delivers the last messages between the members again. */
+  repeatMessages(): void {
+    for (const connection of this.#accepted) connection.repeat();
+  }
+
+  /** The members' messages are not frames, but they travel in the same way. */
+  async #dialMember(lifetime: Lifetime, other: CoordinatorMachine): Promise<DialedStream> {
+    const way = [this.address, other.address];
+    await this.#logIn(lifetime, way, other.address);
+    const [member, listener] = [other.member, other.lifetime];
+    if (member === undefined || listener === undefined)
+      throw new DavitError("ssh_failed", `reach ${other.address}: connection refused`);
+    const connection = new Connection(
+      this.#simulation.network,
+      way,
+      { coordinator: lifetime, agent: listener },
+      () => {},
+    );
+    this.#connections.add(connection);
+    other.#accepted.add(connection);
+    this.#simulation.scheduler.after(0, listener, () => member.accept(connection.agent as unknown as AcceptedStream));
+    return connection.coordinator as unknown as DialedStream;
+  }
+
+  async #logIn(lifetime: Lifetime, way: readonly string[], name: string): Promise<void> {
     const { scheduler, network } = this.#simulation;
-    const way = [this.address, ...(via === undefined ? [] : [via.address.host]), target.address.host];
     const back = way.toReversed();
     const isOpen = (): boolean => network.isOpen(way) && network.isOpen(back);
     const untilMs = scheduler.nowMs + CONNECT_TIMEOUT_MS;
@@ -287,13 +395,16 @@ export class CoordinatorMachine implements NetworkMachine {
       const tripMs = network.delayMs(way) + network.delayMs(back);
       if (!isOpen() || scheduler.nowMs + tripMs > untilMs) {
         await scheduler.later(untilMs - scheduler.nowMs, lifetime, () => undefined);
-        throw new DavitError(
-          "ssh_failed",
-          `connect to ${target.name}: no answer within ${CONNECT_TIMEOUT_MS / 1_000} s`,
-        );
+        throw new DavitError("ssh_failed", `connect to ${name}: no answer within ${CONNECT_TIMEOUT_MS / 1_000} s`);
       }
       await scheduler.later(tripMs, lifetime, () => undefined);
     }
+  }
+
+  async #dial(lifetime: Lifetime, target: Node, via: Node | undefined): Promise<ControlStream> {
+    const { network } = this.#simulation;
+    const way = [this.address, ...(via === undefined ? [] : [via.address.host]), target.address.host];
+    await this.#logIn(lifetime, way, target.name);
     const host = this.#hosts.get(target.address.host);
     const agent = host?.agentLife;
     if (host?.core === undefined || agent === undefined)

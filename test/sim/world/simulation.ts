@@ -36,6 +36,8 @@ export interface SimulationObserver {
   commitSubmitted(coordinator: RunningCoordinator, commit: Commit): void;
   /** A transaction became durable. `state` includes it. */
   commitPersisted(coordinator: RunningCoordinator, commit: Commit, revision: number, state: State): void;
+  /** A durable transaction can no longer be undone by a takeover. Without a standby, that is at once. */
+  commitCounted(coordinator: RunningCoordinator, commit: Commit, revision: number): void;
   epochStarted(chain: EpochChain): void;
   /** A coordinator received a frame from a node's agent. */
   coordinatorReceived(coordinator: RunningCoordinator, id: NodeId, frame: AgentFrame): void;
@@ -55,6 +57,7 @@ export class BaseObserver implements SimulationObserver {
   fileWritten(_host: Host, _file: string, _before: string | undefined, _text: string): void {}
   commitSubmitted(_coordinator: RunningCoordinator, _commit: Commit): void {}
   commitPersisted(_coordinator: RunningCoordinator, _commit: Commit, _revision: number, _state: State): void {}
+  commitCounted(_coordinator: RunningCoordinator, _commit: Commit, _revision: number): void {}
   epochStarted(_chain: EpochChain): void {}
   coordinatorReceived(_coordinator: RunningCoordinator, _id: NodeId, _frame: AgentFrame): void {}
   agentReceived(_host: Host, _epoch: Epoch | undefined, _frame: CoordinatorFrame): void {}

@@ -104,10 +104,10 @@ export class AgentSession implements OpenSession {
     return this.#configs.fetch(config);
   }
 
-  refuse(code: RefuseFrame["code"], message: string): void {
+  refuse(code: RefuseFrame["code"], message: string, proof?: string): void {
     if (this.#isClosed) return;
     this.#shared.log.warn("refused a coordinator", { code, message });
-    this.#stream.send({ type: "refuse", code, message });
+    this.#stream.send({ type: "refuse", code, message, ...(proof === undefined ? {} : { proof }) });
     this.close(message);
   }
 
@@ -205,7 +205,9 @@ export class AgentSession implements OpenSession {
       return this.refuse("unauthenticated", reasonOf(error));
     }
     const epochCheck = await shared.epochs.accept(handshake.epoch, frame.chain);
-    if (epochCheck.kind === "forked") return this.refuse("forked_history", epochCheck.message);
+    if (epochCheck.kind === "forked")
+      return this.refuse("forked_history", epochCheck.message, await shared.epochs.proof());
+    await shared.epochs.keepProof(handshake.epoch, frame.token);
     await shared.issuerKeys.replace(frame.issuerKeys);
     const token = await shared.signChallenge(frame.nonce);
     const node = await shared.nodeFacts();

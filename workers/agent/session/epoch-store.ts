@@ -14,6 +14,10 @@ const EPOCH_FILE = "epoch.json";
  * the missing epochs.
  */
 const CHAIN_FILE = "epochs.json";
+/** The file with the token of the newest accepted epoch. It proves to another coordinator that this epoch exists. */
+const PROOF_FILE = "epoch-proof.json";
+
+type EpochProof = { readonly nonce: string; readonly token: string };
 
 export type EpochCheck = { readonly kind: "accepted" } | { readonly kind: "forked"; readonly message: string };
 
@@ -33,6 +37,23 @@ export class EpochStore {
 
   get newest(): Epoch | undefined {
     return this.#newest;
+  }
+
+  /** Returns the token with which the newest accepted coordinator opened its session, if it is stored. */
+  async proof(): Promise<string | undefined> {
+    return (await this.#readProof())?.token;
+  }
+
+  /** Stores the token of an accepted epoch, unless one is stored already or a newer epoch was accepted meanwhile. */
+  keepProof(epoch: Epoch, token: string): Promise<void> {
+    return this.#queue.run(async () => {
+      if (this.#newest?.nonce !== epoch.nonce || (await this.#readProof())?.nonce === epoch.nonce) return;
+      await this.#disk.write(PROOF_FILE, JSON.stringify({ nonce: epoch.nonce, token } satisfies EpochProof));
+    });
+  }
+
+  async #readProof(): Promise<EpochProof | undefined> {
+    return (await readState(this.#disk, PROOF_FILE).catch(() => undefined)) as EpochProof | undefined;
   }
 
   /** Returns the epochs that this node has seen, oldest first, ending with the newest accepted one. */

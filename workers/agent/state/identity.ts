@@ -16,9 +16,11 @@ const STATE_FILES = [
   ROUTES_FILE,
   "attempts.json",
   "epoch.json",
+  "epoch-proof.json",
   "epochs.json",
   "issuers.json",
   "images.json",
+  "votes.json",
 ];
 
 /**

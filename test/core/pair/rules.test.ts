@@ -1,0 +1,135 @@
+// Tests the pure rules of a pair: whose data wins, where the vote lies, and how a witness gives it.
+
+import { describe, expect, test } from "vitest";
+import { asId, type NodeId } from "../../../src/core/model/ids.ts";
+import { acceptsData, type Head, type PairRow, yieldReason } from "../../../src/core/pair/row.ts";
+import { VoteBox } from "../../../src/core/pair/vote-box.ts";
+import { nextVoteStep, type Reach } from "../../../src/core/pair/witness-choice.ts";
+
+const node = (name: string): NodeId => asId(name);
+const ROW: PairRow = { id: "pair", term: 5, primary: node("a"), standby: node("b"), votes: [] };
+
+function head(term: number, primary: string, position: number): Head {
+  return { row: { ...ROW, term, primary: node(primary) }, position, epochNonce: "", schema: 15 };
+}
+
+describe("comparing two members' data", () => {
+  const own = head(5, "a", 10);
+
+  test.each([
+    ["a higher term, even at an earlier position", head(6, "b", 3), true],
+    ["its primary's newer data", head(5, "a", 11), true],
+    ["its primary's older data", head(5, "a", 9), false],
+    ["another primary of its term", head(5, "b", 11), false],
+    ["a lower term", head(4, "a", 99), false],
+  ])("a member accepts only a higher term or its own primary's newer data: %s", (_, sent, isAccepted) => {
+    expect(acceptsData(own, sent)).toBe(isAccepted);
+  });
+
+  test.each([
+    ["a higher term", head(6, "b", 3), "replaced"],
+    ["another primary of its term", head(5, "b", 3), "tie"],
+    ["a standby with more writes", head(5, "a", 11), "behind"],
+    ["a standby with a later term of this primary", head(6, "a", 3), "behind"],
+    ["a standby with the same writes", head(5, "a", 10), undefined],
+    ["a lower term with more writes", head(4, "b", 99), undefined],
+  ])("a primary yields only to a member that is not behind it: %s", (_, other, reason) => {
+    expect(yieldReason(own, other)).toBe(reason);
+  });
+});
+
+describe("choosing the witness", () => {
+  /** Each letter is a node that the member reaches, and a capital letter is a witness that it has lost. */
+  const reach = (letters: string): Reach => ({
+    witnesses: (letters.match(/[a-z]/g) ?? []).map(node),
+    lost: (letters.match(/[A-Z]/g) ?? []).map((letter) => node(letter.toLowerCase())),
+    unreached: [],
+  });
+  const stepOf = (at: string, primary: string, standby: string, more: Partial<PairRow> = {}, isVoteSpent = false) => {
+    const votes = at.split("").map((witness) => ({ id: witness, witness: node(witness) }));
+    const step = nextVoteStep({
+      row: { ...ROW, votes, ...more },
+      primary: reach(primary),
+      standby: reach(standby),
+      isVoteSpent,
+    });
+    return step?.kind === "create" ? step.witness : step?.kind;
+  };
+
+  test("the first vote goes to a third node that both members reach, or else to the primary's disk", () => {
+    expect(stepOf("", "abcd", "abd")).toBe("d");
+    expect(stepOf("", "abc", "abd")).toBe("a");
+  });
+
+  test("the vote leaves the primary's disk as soon as both members reach a third node", () => {
+    expect(stepOf("a", "c", "")).toBeUndefined();
+    expect(stepOf("a", "c", "c")).toBe("c");
+  });
+
+  test("a witness is replaced only when a member has lost it, not after one missed answer", () => {
+    expect(stepOf("d", "cd", "c")).toBeUndefined();
+    expect(stepOf("d", "cd", "cD")).toBe("c");
+  });
+
+  test("without another witness, the vote moves to the primary's disk only when both members have lost the witness", () => {
+    expect(stepOf("c", "C", "c")).toBeUndefined();
+    expect(stepOf("c", "C", "C")).toBe("a");
+  });
+
+  test("the vote returns to the preferred witness, and stays there", () => {
+    expect(stepOf("c", "cd", "cd", { preferredWitness: node("d") })).toBe("d");
+    expect(stepOf("d", "cd", "cd", { preferredWitness: node("d") })).toBeUndefined();
+  });
+
+  test("a spent vote is replaced, and the older of two votes is dropped", () => {
+    expect(stepOf("c", "c", "c", {}, true)).toBe("c");
+    expect(stepOf("cd", "d", "d")).toBe("dropOld");
+  });
+});
+
+describe("the votes of a witness", () => {
+  function newDisk() {
+    const disk = { text: undefined as string | undefined, isFull: false, count: 0 };
+    const open = (): VoteBox =>
+      new VoteBox({
+        read: async () => disk.text,
+        write: async (text) => {
+          if (disk.isFull) throw new Error("no space");
+          disk.text = text;
+        },
+        newId: () => `${++disk.count}`.padStart(25, "0"),
+      });
+    const create = async (): Promise<string> => (await open().run({ kind: "create" }))?.id ?? "";
+    return { disk, open, create };
+  }
+
+  test("of two members that ask at once, the first gets the vote, also after a restart of the witness", async () => {
+    const { open, create } = newDisk();
+    const [id, box] = [await create(), open()];
+    const answers = await Promise.all(["a", "b"].map((member) => box.run({ kind: "take", id, member })));
+    answers.push(await open().run({ kind: "take", id, member: "b" }));
+    expect(answers.map((vote) => vote?.holder)).toEqual(["a", "a", "a"]);
+  });
+
+  test("a witness that cannot write gives no vote", async () => {
+    const { disk, open, create } = newDisk();
+    const id = await create();
+    disk.isFull = true;
+    await expect(open().run({ kind: "take", id, member: "a" })).rejects.toThrow("no space");
+    expect(await open().run({ kind: "check", id })).toEqual({ id });
+  });
+
+  test.each([undefined, "[{", "{}"])("a witness whose file is lost or damaged refuses its votes (%s)", async (text) => {
+    const { disk, open, create } = newDisk();
+    const id = await create();
+    disk.text = text;
+    expect(await open().run({ kind: "take", id, member: "a" })).toBeUndefined();
+  });
+
+  test("the file of votes fits into one sector, so that a full disk can overwrite it", async () => {
+    const { disk, open, create } = newDisk();
+    for (let count = 0; count < 20; count++)
+      await open().run({ kind: "take", id: await create(), member: "m".repeat(25) });
+    expect(disk.text?.length).toBeLessThanOrEqual(512);
+  });
+});

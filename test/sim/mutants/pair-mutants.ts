@@ -1,0 +1,99 @@
+// Lists the mutants of the standby coordinator. The first seven are the broken variants that a model check of the
+// protocol has refuted.
+
+import type { Mutant } from "./mutant.ts";
+
+const MUTANTS: readonly Mutant[] = [
+  {
+    name: "the primary continues alone without the vote",
+    in: "Primary.#continueAlone",
+    find: "if (this.#voteFailure !== undefined) return;",
+    replace: "",
+    faults: ["coordinator isolated"],
+  },
+  {
+    name: "a vote is replaced in one write",
+    in: "Primary.#changeVote",
+    find: "[...row.votes, await",
+    replace: "[await",
+    faults: ["members cut apart while the vote changes"],
+  },
+  {
+    name: "a witness gives a vote that it does not know",
+    in: "VoteBox.#run",
+    find: "const vote = votes.find(({ id }) => id === action.id);",
+    replace: "const vote = votes.find(({ id }) => id === action.id) ?? { id: action.id };",
+    faults: ["members cut apart and votes lost"],
+  },
+  {
+    name: "a write counts before the standby has it",
+    in: "Replicator.whenCounted",
+    find: "if (position <= this.#countedPosition) return undefined;",
+    replace: "if (position >= 0) return undefined;",
+    faults: ["coordinator isolated", "coordinator killed after a commit", "container dies"],
+  },
+  {
+    name: "the primary trusts its lease instead of asking the standby",
+    in: "Primary.confirm",
+    find: "if (!isPaired(this.#context.own.head.row)) return undefined;",
+    replace: "if (this.mayAct) return undefined;",
+    faults: ["member paused with its clock"],
+  },
+  {
+    name: "a forced takeover skips no term",
+    in: "forcedRow",
+    find: "row.term + 2",
+    replace: "row.term + 1",
+    faults: ["takeover forced", "members cut apart", "coordinator isolated"],
+  },
+  {
+    name: "a standby that has asked for the vote never grants a lease again",
+    in: "Standby.#answerHeartbeat",
+    find: "&& !this.#isTakingOver;",
+    replace: "&& !this.#isTakingOver && this.#retryAtMs === 0;",
+    faults: ["members cut apart"],
+  },
+  {
+    name: "a witness gives a vote twice",
+    in: "VoteBox.#run",
+    find: "holder: vote.holder ?? action.member",
+    replace: "holder: action.member",
+    faults: ["members cut apart"],
+  },
+  {
+    name: "answering a heartbeat does not cancel the standby's attempt to take over",
+    in: "Standby.#attemptTakeover",
+    find: "answerCount === this.#answerCount && !this.#isStopped",
+    replace: "!this.#isStopped",
+    faults: ["coordinator isolated", "coordinator paused", "coordinator's disk slow", "agent's disk slow"],
+  },
+  {
+    name: "the standby does not wait for the end of the primary's lease",
+    in: "STANDBY_WAIT_MS",
+    find: "4_100",
+    replace: "3_000",
+    faults: ["coordinator isolated"],
+  },
+  {
+    name: "the primary does not notice that its vote is spent",
+    in: "Witnesses.isSpent",
+    find: "vote !== undefined && vote.id === this.#spentVoteId",
+    replace: "false",
+    faults: ["witness loses its votes"],
+  },
+  {
+    name: "the winner of a forced takeover ignores the loser's epochs",
+    in: "Roles.#adoptEpochs",
+    find: "if (epochs.every(({ nonce }) => known.has(nonce))) return;",
+    replace: "if (known.size > 0) return;",
+    faults: [
+      "takeover forced",
+      "coordinator isolated",
+      "members cut apart",
+      "coordinator killed",
+      "node cut from coordinator",
+    ],
+  },
+];
+
+export const PAIR_MUTANTS: readonly Mutant[] = MUTANTS.map((mutant) => ({ ...mutant, isAboutPair: true }));

@@ -1,0 +1,205 @@
+// Simulates what users do with a standby coordinator: adding, removing, switching and upgrading it.
+
+import { describe, expect, test } from "vitest";
+import { reasonOf } from "../../../src/core/model/errors.ts";
+import type { StoredImage } from "../../../src/core/model/image.ts";
+import { DATA_PART_CHARS } from "../../../src/core/pair/messages.ts";
+import { snapshotOf } from "../fakes/sim-member-store.ts";
+import { SIM_SCHEMA } from "../fakes/sim-store.ts";
+import { Scenario } from "./scenario.ts";
+
+/** Returns the message with which a command is rejected, or "done". */
+function outcomeOf(scenario: Scenario, command: Promise<unknown> | undefined): string {
+  let outcome: string | undefined;
+  command?.then(
+    () => (outcome = "done"),
+    (error: unknown) => (outcome = reasonOf(error)),
+  );
+  scenario.timeUntil(() => outcome !== undefined);
+  return outcome ?? "";
+}
+
+describe("switching the roles", () => {
+  test.each([
+    [2, "the command"],
+    [2, "SIGTERM"],
+    [3, "the command"],
+    [3, "SIGTERM"],
+  ])("with %i machines, %s moves the coordinator within a second, and no container restarts", (nodes, how) => {
+    const scenario = new Scenario(nodes);
+    const before = scenario.containers();
+    if (how === "SIGTERM") scenario.first.stop();
+    else void scenario.pair.switchRoles();
+    expect(scenario.timeUntilSaved()).toBeLessThan(1_000);
+    expect(scenario.cluster.machine).toBe(scenario.second);
+    scenario.timeUntil(() => scenario.isWhole);
+    expect(scenario.containers()).toEqual(before);
+    scenario.expectNothingLost();
+  });
+
+  test("with two machines, a primary with a full disk can still give its vote to the standby", () => {
+    const scenario = new Scenario(2);
+    scenario.first.file.health = { syncMs: 3, isFull: true };
+    expect(scenario.timeUntilSaved()).toBeLessThan(2_000);
+    scenario.expectNothingLost();
+  });
+
+  test("a switch is refused while the standby is away", () => {
+    const scenario = new Scenario(3);
+    scenario.second.powerOff();
+    scenario.run(5_000);
+    expect(() => scenario.first.member?.switchRoles()).toThrow("cannot switch: the standby n2 does not answer");
+    expect(scenario.savedDuring(1_000)).toBeGreaterThan(0);
+  });
+
+  test("a takeover moves the stored timers by the difference between the members' wall clocks", () => {
+    const scenario = new Scenario(3);
+    const createdAt = (): readonly number[] =>
+      [...scenario.cluster.state.task.values()].map((task) => task.createdAtMs);
+    const before = createdAt();
+    scenario.second.clock.stepWall(3_600_000);
+    scenario.first.powerOff();
+    scenario.timeUntilSaved();
+    for (const [index, atMs] of createdAt().entries()) expect(atMs - (before[index] ?? 0)).toBeCloseTo(3_600_000, -2);
+  });
+});
+
+describe("adding and removing the standby", () => {
+  test("a removed standby that keeps running never takes over, and can be added again", () => {
+    const scenario = new Scenario(3);
+    expect(outcomeOf(scenario, scenario.first.member?.remove())).toBe("done");
+    scenario.first.kill(20_000);
+    expect(scenario.savedDuring(19_000)).toBe(0);
+    scenario.timeUntilSaved();
+    expect(scenario.pair.status?.role).toBe("single");
+    void scenario.pair.addStandby();
+    scenario.timeUntil(() => scenario.isWhole);
+    scenario.expectNothingLost();
+  });
+
+  test("the standby can be removed right after the witness has died", () => {
+    const scenario = new Scenario(3);
+    scenario.witness.powerOff();
+    expect(outcomeOf(scenario, scenario.first.member?.remove())).toBe("done");
+    scenario.expectNothingLost();
+  });
+
+  test("a second standby is refused, and so is a witness that is a member", () => {
+    const scenario = new Scenario(3);
+    const [primary, standby] = [scenario.pair.hosts[0].id, scenario.pair.hosts[1].id];
+    const { member } = scenario.first;
+    expect(outcomeOf(scenario, member?.add({ primary, standby: scenario.witness.id }))).toContain(
+      "n2 is the standby already",
+    );
+    expect(outcomeOf(scenario, member?.add({ primary, standby, witness: standby }))).toContain(
+      "must be different nodes",
+    );
+    expect(scenario.isWhole).toBe(true);
+  });
+
+  test("adding the standby again with another witness moves the vote there", () => {
+    const scenario = new Scenario(4);
+    const [chosen] = scenario.hostsExcept(...scenario.pair.hosts, scenario.witness);
+    void scenario.pair.addStandby(chosen);
+    scenario.timeUntil(() => scenario.isWhole && scenario.pair.status?.witness === chosen?.id);
+    expect(scenario.pair.status?.row?.term).toBe(1);
+  });
+
+  test("the status names the nodes that only the primary reaches", () => {
+    const scenario = new Scenario(4);
+    const [hidden] = scenario.hostsExcept(...scenario.pair.hosts, scenario.witness);
+    scenario.cluster.simulation.network.cut(scenario.second.address, hidden?.address ?? "");
+    scenario.second.kill();
+    scenario.run(10_000);
+    expect(scenario.pair.status?.unreachedByStandby).toEqual([hidden?.id]);
+  });
+});
+
+describe("replication", () => {
+  const image = { id: "app", name: "app:1", reference: "app", isCurrent: true } as StoredImage;
+
+  test("a commit that names an image waits for its layers, and a slow transfer does not end the pairing", () => {
+    const scenario = new Scenario(3);
+    scenario.pair.layerSeconds = 12;
+    let isSaved = false;
+    scenario.commit(scenario.first, [{ op: "put", kind: "image", record: image }], () => (isSaved = true));
+    scenario.run(11_000);
+    expect([isSaved, scenario.second.file.state.image.size]).toEqual([false, 0]);
+    scenario.timeUntil(() => isSaved);
+    expect([...scenario.pair.sentImages]).toEqual(["app to n2"]);
+    expect(scenario.pair.status).toMatchObject({ isProtected: true, row: { term: 1 } });
+  });
+
+  test("a new standby gets the layers of all images before its copy, which may have several parts", () => {
+    const scenario = new Scenario(3);
+    scenario.pair.loseDisk(scenario.second);
+    scenario.run(5_000);
+    const record = { ...image, name: "𝄞".repeat(DATA_PART_CHARS) };
+    scenario.commit(scenario.first, [{ op: "put", kind: "image", record }], () => void scenario.pair.addStandby());
+    scenario.timeUntil(() => scenario.second.file.state.image.size > 0);
+    expect([...scenario.pair.sentImages]).toEqual(["app to n2"]);
+    expect(scenario.second.file.state.image.get("app")?.name === record.name).toBe(true);
+  });
+
+  test("the events of a commit cannot be read before the standby has it", () => {
+    const scenario = new Scenario(3);
+    scenario.second.pause(1_000);
+    scenario.run(400);
+    let isRead = false;
+    void scenario.cluster.running?.store.events(0, 1).then(() => (isRead = true));
+    expect(scenario.timeUntil(() => isRead)).toBeGreaterThan(500);
+  });
+
+  test.each([2, 3])("with %i machines, a primary that was set back to a snapshot yields to its standby", (nodes) => {
+    const scenario = new Scenario(nodes);
+    const setBack = snapshotOf(scenario.first.file);
+    scenario.run(3_000);
+    scenario.first.kill();
+    setBack();
+    scenario.timeUntilSaved();
+    expect(scenario.cluster.machine).toBe(scenario.second);
+    scenario.timeUntil(() => scenario.isWhole);
+    scenario.expectNothingLost();
+  });
+
+  test("a standby that was set back to a snapshot gets a copy", () => {
+    const scenario = new Scenario(3);
+    const setBack = snapshotOf(scenario.second.file);
+    scenario.run(3_000);
+    scenario.second.kill(100);
+    setBack();
+    scenario.run(5_000);
+    scenario.first.powerOff();
+    scenario.timeUntilSaved();
+    scenario.expectNothingLost();
+  });
+});
+
+describe("upgrades", () => {
+  test("a newer standby migrates only when it takes over, and pairs again once the other member is upgraded", () => {
+    const scenario = new Scenario(3);
+    const { first, second, pair } = scenario;
+    second.newestSchema += 1;
+    second.stop();
+    scenario.run(10_000);
+    expect([scenario.isWhole, second.file.schema]).toEqual([true, SIM_SCHEMA]);
+    void pair.switchRoles();
+    scenario.run(10_000);
+    expect(second.file.schema).toBe(SIM_SCHEMA + 1);
+    expect(pair.status?.problem).toMatchObject({ kind: "standby_too_old", command: "davit upgrade" });
+    first.newestSchema += 1;
+    first.stop();
+    scenario.timeUntil(() => scenario.isWhole);
+    expect(first.file.schema).toBe(SIM_SCHEMA + 1);
+    scenario.expectNothingLost();
+  });
+
+  test("a primary that is upgraded before its standby continues alone", () => {
+    const scenario = new Scenario(3);
+    scenario.first.newestSchema += 1;
+    scenario.first.kill();
+    expect(scenario.timeUntilSaved()).toBeLessThan(8_000);
+    expect(scenario.pair.status).toMatchObject({ isPaired: false, problem: { kind: "standby_too_old" } });
+    scenario.expectNothingLost();
+  });
+});
