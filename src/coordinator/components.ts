@@ -151,6 +151,7 @@ function createCoordinator(
     fatal,
     dialer: links,
     confirmPrimary: () => pair.member.confirmPrimary(),
+    hasStandby: () => pair.member.status().role !== "single",
     unseal: decrypt,
     onNodeRemoved: (id) => links.forget(id),
     signerOf: signerFactory(decrypt),

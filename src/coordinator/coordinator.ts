@@ -49,6 +49,7 @@ export type CoordinatorInput = {
   readonly reconnectMs: ReconnectPolicy;
   readonly trust: Trust;
   readonly confirmPrimary?: ConfirmPrimary | undefined;
+  readonly hasStandby?: () => boolean;
   readonly unseal: (sealed: string) => string;
   /** Called if this coordinator must exit because most agents have accepted another coordinator. */
   readonly fatal: (error: DavitError) => void;
@@ -312,6 +313,7 @@ export class Coordinator {
       queue,
       log: log.with({ part: "session" }),
       fatal,
+      hasStandby: () => this.#input.hasStandby?.() ?? false,
       pause: (reason) => this.#sessions.reopen(reason),
       resume: () => this.#sessions.retryAll(),
     });

@@ -150,38 +150,3 @@ test("a coordinator keeps working when one of the nodes that accepted it is conf
   void cluster.machine.command(confirmDead({ ref: "n3", isConnected: false }));
   expect(deployEverywhere(cluster)).toEqual(["n2"]);
 });
-
-/** Lets both nodes of a cluster claim an epoch that never existed. `protocols` are those that they have reported. */
-function claimUnknownEpoch(...protocols: readonly number[]): Cluster {
-  const cluster = new Cluster({ seed: "false claim", nodes: 3 });
-  const liars = cluster.nodes.slice(0, 2);
-  cluster.start();
-  for (const protocol of protocols) {
-    for (const host of liars) {
-      Object.assign(host.plan, { protocol });
-      host.killAgent();
-    }
-    cluster.run(5_000);
-  }
-  for (const host of liars) {
-    host.files.durable.set("epoch.json", JSON.stringify({ epoch: 900, nonce: "invented" }));
-    host.killAgent();
-  }
-  cluster.run(15_000);
-  return cluster;
-}
-
-test.each([[[5]], [[5, 4]]])(
-  "nodes that have had a current agent and claim another coordinator without its token are only dropped (protocols %j)",
-  (protocols) => {
-    const cluster = claimUnknownEpoch(...protocols);
-    expect(cluster.machine.refused).toBeUndefined();
-    expect(readyNodes(cluster, cluster.machine)).toEqual(["n3"]);
-    const reasons = cluster.nodes.map(({ id }) => cluster.running?.coordinator.rejectionReasonOf(id) !== undefined);
-    expect(reasons).toEqual([true, true, false]);
-  },
-);
-
-test("agents of earlier releases, which keep no token, can still refuse a coordinator", () => {
-  expect(claimUnknownEpoch(4).machine.refused).toContain("2 of 3 nodes (n1, n2)");
-});

@@ -29,6 +29,7 @@ export type CoordinatorVotesInput = {
   readonly queue: CommitQueue;
   readonly log: Log;
   readonly fatal: (error: DavitError) => void;
+  readonly hasStandby: () => boolean;
   /** Closes all sessions. */
   readonly pause: (reason: string) => void;
   /** Reconnects to all nodes immediately. */
@@ -71,13 +72,14 @@ export class CoordinatorVotes {
   }
 
   /**
-   * Records a node's refusal. `message` is the agent's reason. Without a proof, the refusal of a node that has ever had
-   * a current agent affects only that node. Otherwise root on some nodes could stop the coordinator.
+   * Records a node's refusal. `message` is the agent's reason. With a standby, a node that has ever had a current agent
+   * must prove it, or it affects only that node. Otherwise root on some nodes could stop both coordinators.
    */
   recordRefusal(id: NodeId, message: string, isProven: boolean): void {
-    const { queue, log } = this.#input;
+    const { queue, log, hasStandby } = this.#input;
     const status = queue.state.nodeStatus.get(id);
-    const needsProof = (status?.formerProtocol ?? status?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_EPOCH_PROOF;
+    const needsProof =
+      hasStandby() && (status?.formerProtocol ?? status?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_EPOCH_PROOF;
     const vote = isProven || !needsProof ? "refuses" : "unproven";
     if (this.#votes.get(id) === vote) return;
     this.#votes.set(id, vote);

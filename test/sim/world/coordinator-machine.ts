@@ -187,6 +187,7 @@ export class CoordinatorMachine implements NetworkMachine {
       unseal: (sealed) => sealed,
       onNodeRemoved: () => {},
       confirmPrimary: () => member?.confirmPrimary(),
+      hasStandby: () => this.pair !== undefined && this.file.row !== undefined,
       fatal,
     });
     if (this.#isEnding) return;
@@ -351,9 +352,8 @@ export class CoordinatorMachine implements NetworkMachine {
     const [cluster] = this.file.state.cluster.values();
     const noted = cluster?.clock;
     if (noted?.bootId !== this.clock.bootId()) return;
-    this.clock.countStepAsElapsed(
-      Math.max(0, this.clock.nowMs() - noted.wallMs - (this.clock.bootMs() - noted.bootMs)),
-    );
+    const stepMs = Math.max(0, this.clock.nowMs() - noted.wallMs - (this.clock.bootMs() - noted.bootMs));
+    for (const { clock } of this.pair?.machines ?? [this]) clock.countStepAsElapsed(stepMs);
   }
 
   dialer(lifetime: Lifetime): AgentDialer<Node> {
