@@ -103,6 +103,8 @@ export class SimMemberStore implements MemberStore {
 
   async commit(commit: Commit): Promise<CommitResult> {
     const file = this.#file;
+    // The checks take a submitted commit for one that succeeds or ends the process, so its space is decided now.
+    if (file.health.isFull === true) return await this.#scheduler.later(1, this.#lifetime, failAsFull);
     file.onSubmit(commit);
     return (await this.#record({ call: "commit", commit }, () =>
       file.onDurable(commit, file.revision, file.state),
@@ -189,7 +191,7 @@ export class SimMemberStore implements MemberStore {
         const applied = apply(file, write);
         onDurable();
         return applied;
-      });
+      }, write.call === "commit");
       if (isRecorded) this.#listener({ head: headOf(file), text: JSON.stringify(write) });
       return result;
     });
@@ -215,11 +217,11 @@ export class SimMemberStore implements MemberStore {
   }
 
   /** The change becomes durable some time before the caller learns of it. A failing disk may or may not keep it. */
-  async #write<Result>(change: () => Result, isInPlace = false): Promise<Result> {
+  async #write<Result>(change: () => Result, hasSpace = false): Promise<Result> {
     const { syncMs, fault, isFull = false } = this.#file.health;
     const waitMs = syncMs * (0.5 + this.#chance.fraction());
     const result = await this.#scheduler.later(waitMs * this.#chance.fraction(), this.#lifetime, () => {
-      if (isFull && !isInPlace) throw new DiskFullError("the coordinator's disk is full");
+      if (isFull && !hasSpace) failAsFull();
       return fault === undefined || this.#chance.happens(0.5) ? change() : undefined;
     });
     await this.#scheduler.later(waitMs / 2, this.#lifetime, () => undefined);
@@ -231,6 +233,10 @@ export class SimMemberStore implements MemberStore {
   #read<Result>(read: () => Result): Promise<Result> {
     return this.#queue.run(() => this.#scheduler.later(0.1, this.#lifetime, read));
   }
+}
+
+function failAsFull(): never {
+  throw new DiskFullError("the coordinator's disk is full");
 }
 
 function apply(file: StoreFile, write: Write): CommitResult | undefined {
