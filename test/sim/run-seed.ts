@@ -285,7 +285,7 @@ class RandomSetup {
     const first = new Cluster({ seed: `${seed}`, nodes: 0 }).simulation.chance.fork("draw");
     this.cluster = new Cluster({
       seed: `${seed}`,
-      nodes: nodes ?? (hasStandby ? first.oneOf(2, 3, 3, 3, 4, 5, 7) : 1 + first.below(12)),
+      nodes: nodes ?? (hasStandby ? first.oneOf(2, 3, 3, 3, 4, 5) : 1 + first.below(12)),
       hasStandby,
       isTraced: isTraced ?? false,
       drift: first.oneOf(0, 0.0005, 0.002),

@@ -4,7 +4,6 @@
 
 import { unchanged } from "../../../src/core/commands/command.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
-import type { Epoch } from "../../../src/core/model/lease.ts";
 import { isSameData } from "../../../src/core/pair/row.ts";
 import type { AgentFrame, CoordinatorFrame } from "../../../src/core/protocol/frames.ts";
 import { headOf } from "../fakes/sim-member-store.ts";
@@ -39,6 +38,7 @@ export class PairChecks extends BaseObserver {
     this.#cluster = cluster;
     this.#pair = pair;
     pair.onForced = () => findings.waive(/^(?!P[245]|broken)/);
+    pair.onFrameSent = (host, frame) => this.#checkGrant(host, frame);
     pair.onUnknownClock = () => {
       const [first, second] = pair.machines.map(({ clock }) => clock.nowMs());
       // The difference between the wall clocks then counts as time that has passed.
@@ -78,16 +78,12 @@ export class PairChecks extends BaseObserver {
     this.#lateRequests.add(frame.type === "heartbeat" ? `${nonce} ${id} ${frame.seq}` : frame.nonce);
   }
 
-  override agentReceived(host: Host, epoch: Epoch | undefined, frame: CoordinatorFrame): void {
+  #checkGrant(host: Host, frame: CoordinatorFrame): void {
     if (this.#lateRequests.size === 0) return;
     const isLate =
       (frame.type === "leaseRenewal" && this.#lateRequests.has(`${frame.nonce} ${host.id} ${frame.seq}`)) ||
       (frame.type === "open" && [...this.#lateRequests].some((challenge) => frame.token.includes(challenge)));
-    if (isLate)
-      this.#findings.report(
-        "P3",
-        `epoch ${epoch?.epoch} was replaced, and still answers ${host.name} with ${frame.type}`,
-      );
+    if (isLate) this.#findings.report("P3", `a replaced primary still answers ${host.name} with ${frame.type}`);
   }
 
   /** Runs after each event. */

@@ -426,7 +426,14 @@ export class CoordinatorMachine implements NetworkMachine {
     this.#connections.add(connection);
     host.connections.add(connection);
     host.accept(connection.agent);
-    return connection.coordinator;
+    const [stream, { pair }] = [connection.coordinator, this];
+    if (pair === undefined) return stream;
+    const send = stream.send.bind(stream);
+    stream.send = (frame) => {
+      pair.onFrameSent(host, frame);
+      send(frame);
+    };
+    return stream;
   }
 
   #log(what: string): void {

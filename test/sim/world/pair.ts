@@ -10,6 +10,7 @@ import { applyChanges, copyState, type MutableState, RECORD_KINDS, type State } 
 import { isPaired, isSameData, isSameRow, MEMBER_FILE } from "../../../src/core/pair/row.ts";
 import type { PairStatus } from "../../../src/core/pair/status.ts";
 import { type StoredVote, VOTES_FILE } from "../../../src/core/pair/vote-box.ts";
+import type { CoordinatorFrame } from "../../../src/core/protocol/frames.ts";
 import type { Commit, LoadedState } from "../../../src/ports/store.ts";
 import { headOf, SimMemberStore, wipe } from "../fakes/sim-member-store.ts";
 import { StoreFile } from "../fakes/sim-store.ts";
@@ -37,6 +38,8 @@ export class SimPair {
   /** Called when a user forces a takeover, and when a coordinator starts without knowing its predecessor's clock. */
   onForced: () => void = () => {};
   onUnknownClock: () => void = () => {};
+  /** Called for each frame that a member sends to an agent, even if it never arrives. */
+  onFrameSent: (host: Host, frame: CoordinatorFrame) => void = () => {};
   /** The images whose layers have been sent to a standby, and how many seconds one transfer takes. */
   readonly sentImages = new Set<string>();
   layerSeconds = 0;
