@@ -117,6 +117,37 @@ test("`node drain` and `node rm` list the volumes whose second copy is on the no
   }
 });
 
+test("`node drain` and `node rm` name the backups and the unused volumes on the node", async () => {
+  const { backend, client, id } = await serveShop();
+  const lastBackup = { atMs: backend.model.nowMs, snapshot: "a1", bytes: 5 };
+  backend.model.state.volumeBackup.set(id, { id, repository: "n1:/srv/backups", lastBackup });
+  await client("DELETE /v1/stacks/{name}", { name: "shop" });
+  backend.run(20_000);
+  for (const command of ["drain", "rm"]) {
+    const cli = new Harness({ client, answers: ["n"] });
+    await cli.run("node", command, "n1");
+    expect(cli.stderr).toContain("n1 has the backups of shop_data");
+    expect(cli.stderr).toContain("n1 has the only data of shop_data, which no service uses");
+  }
+});
+
+test("`volume use` brings both volumes of a service to a node with their old copies, also if they are on different nodes", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state } = backend.model;
+  const n3 = backend.model.node("n3");
+  const store = serviceOf("shop", "store", { replicas: 1, volume: "shop_data" });
+  const { container } = store.template;
+  const mounts = container.mounts.flatMap((mount) => [mount, { ...mount, volume: "shop_logs", target: "/logs" }]);
+  const template = { ...store.template, container: { ...container, mounts } };
+  await deploy(client, stackOf("shop", [{ ...store, template }]));
+  const logs = [...state.volume.values()].find(({ name }) => name === "shop_logs")?.id ?? expect.fail("no volume");
+  state.volumePin.set(logs, { id: logs, nodeIds: [n3], createdOnNodeIds: [n3], staleNodeIds: [N2] });
+  backend.model.lose(n3);
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", "use", "shop_data", "--node", "n2"), cli.stderr).toBe(0);
+  expect([id, logs].map((volume) => state.volumePin.get(volume)?.nodeIds)).toEqual([[N2], [N2]]);
+});
+
 test("a deploy warns if no second node can hold a volume's replica", async () => {
   const { backend, client } = await serve();
   const stack = { ...SHOP, volumes: SHOP.volumes.map((volume) => ({ ...volume, copy: {} })) };

@@ -33,14 +33,31 @@ export async function findBoundVolumes(context: CliContext, { id, name }: NodeVi
   });
 }
 
-/** Prints the volumes whose second (standby) copy is on a node that is about to be drained or removed. */
-export async function printSecondCopies(context: CliContext, { name }: NodeView): Promise<void> {
+/**
+ * Prints the data that no service uses on a node that is about to be drained or removed: second copies, backups, and
+ * volumes without a service.
+ */
+export async function printOtherData(context: CliContext, { name }: NodeView): Promise<void> {
   const client = await context.client();
-  const volumes = (await client("GET /v1/volumes")).filter(({ copy }) => copy?.node === name);
-  if (volumes.length === 0) return;
-  printInfo(
-    context,
-    `${name} has the second copy of ${volumes.map((volume) => volume.name).join(", ")}: davit makes a new one on another node, and davit status reports a problem if no node can take the copy`,
+  const volumes = await client("GET /v1/volumes");
+  const print = (matches: (volume: VolumeView) => boolean, describe: (names: string) => string): void => {
+    const names = volumes.filter(matches).map((volume) => volume.name);
+    if (names.length > 0) printInfo(context, describe(names.join(", ")));
+  };
+  print(
+    ({ copy }) => copy?.node === name,
+    (names) =>
+      `${name} has the second copy of ${names}: davit makes a new one on another node, and davit status reports a problem if no node can take the copy`,
+  );
+  print(
+    ({ backup }) => backup?.lastAt !== undefined && backup.repository?.startsWith(`${name}:`) === true,
+    (names) =>
+      `${name} has the backups of ${names}, and davit does not move them. Before you retire the host, copy their folders to another place`,
+  );
+  print(
+    ({ nodes, services = [], replaced }) => services.length === 0 && replaced === undefined && nodes.join() === name,
+    (names) =>
+      `${name} has the only data of ${names}, which no service uses. Before you retire the host, save it with davit volume move or davit volume export`,
   );
 }
 

@@ -10,7 +10,7 @@ import { waitForChange } from "../poll.ts";
 import { nodeNames, oneRef } from "../refs.ts";
 import { waitForTransfer } from "../volume/data.ts";
 import { DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../wait.ts";
-import { findBoundVolumes, findRemainingData, formatBoundVolumes, printSecondCopies } from "./bound-volumes.ts";
+import { findBoundVolumes, findRemainingData, formatBoundVolumes, printOtherData } from "./bound-volumes.ts";
 
 const MAX_LISTED_TASKS = 8;
 
@@ -117,7 +117,7 @@ async function confirmDrain(
   const client = await context.client();
   const node = await client("GET /v1/nodes/{ref}", { ref });
   const { name } = node;
-  await printSecondCopies(context, node);
+  await printOtherData(context, node);
   const affectedVolumes = await findBoundVolumes(context, node);
   if (affectedVolumes.length === 0) return true;
   const [first] = affectedVolumes;

@@ -9,7 +9,7 @@ import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts
 import { reportDetached } from "../poll.ts";
 import { nodeNames, oneRef } from "../refs.ts";
 import { unavailableDataReason } from "../volume/prune-selection.ts";
-import { findBoundVolumes, formatBoundVolumes, printSecondCopies } from "./bound-volumes.ts";
+import { findBoundVolumes, formatBoundVolumes, printOtherData } from "./bound-volumes.ts";
 
 type Flags = { readonly force: boolean; readonly volumes: boolean; readonly yes: boolean };
 
@@ -44,6 +44,7 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   const node = await client("GET /v1/nodes/{ref}", { ref });
   const { id, name } = node;
   if (options.volumes) await checkHasNoLastCopy(this, node);
+  await printOtherData(this, node);
   if (!yes && this.canPrompt && !(await confirmRemoval(this, node, options.volumes)))
     return printInfo(this, "nothing was changed");
   const abort = new AbortController();
@@ -107,6 +108,5 @@ async function confirmRemoval(context: CliContext, node: NodeView, withVolumes: 
       else if (oldOn?.includes(node.name)) printInfo(context, `the old copy of ${name} on ${node.name} is deleted`);
     }
   }
-  await printSecondCopies(context, node);
   return await askYesNo(context, `Remove ${node.name} (${node.address}) from the cluster?`);
 }

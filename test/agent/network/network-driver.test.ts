@@ -38,12 +38,15 @@ test("a fast host checks its network every 30 seconds", async () => {
 test.each([
   ["works", 0.1],
   ["fails", 0.34],
-] as const)("checks of a network that %s take a limited share of a very slow host's time", async (outcome, share) => {
-  const { clock, seen } = startDriver(8_000, outcome);
-  await clock.advance(HOUR_MS);
-  expect(seen.passes).toBeGreaterThan(30);
-  expect((seen.passes * 8_000) / HOUR_MS).toBeLessThan(share);
-});
+] as const)(
+  "a very slow host spends a limited share of its time on checking a network that %s",
+  async (outcome, share) => {
+    const { clock, seen } = startDriver(8_000, outcome);
+    await clock.advance(HOUR_MS);
+    expect(seen.passes).toBeGreaterThan(30);
+    expect((seen.passes * 8_000) / HOUR_MS).toBeLessThan(share);
+  },
+);
 
 test("a change of the network is applied at once during the pause after a slow check", async () => {
   const { clock, stages, seen } = startDriver(8_000, "works");

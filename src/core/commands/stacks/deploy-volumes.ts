@@ -27,26 +27,7 @@ import { mountsVolume } from "../volumes/volume-users.ts";
  */
 export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
   const existing = [...deploy.state.volume.values()].find((volume) => volume.name === spec.name);
-  if (existing === undefined) {
-    checkPerReplicaNames(deploy.state, spec);
-    const [keptOn] = spec.external ? [] : nodesWithKeptData(deploy.state, spec.name);
-    if (keptOn !== undefined)
-      deploy.warnings.push(
-        `an earlier volume ${spec.name} was removed without its data, which is still on ${keptOn}. On another node the volume starts empty. To use that data, run davit volume use ${spec.name} --node ${keptOn} after the deployment`,
-      );
-    const id = deploy.context.newId<"volume">();
-    const settingsOwner =
-      ownerOf(spec) === undefined && hasBackupOrReplica(spec) ? { settingsStack: deploy.stack } : {};
-    deploy.changeSet.create("volume", { ...spec, ...settingsOwner, id, createdAtMs: deploy.context.nowMs });
-    addStepWithEvent(
-      deploy,
-      "create",
-      "volume",
-      { id, name: spec.name },
-      spec.external ? "external" : `driver ${spec.driver}`,
-    );
-    return;
-  }
+  if (existing === undefined) return createVolume(deploy, spec);
   if (isOwnedByAnother(existing, spec) && existing.isUnclaimed !== true)
     throw nameTakenError("volume", spec.name, existing.stack);
   checkSettingsOwner(deploy, existing, spec);
@@ -91,6 +72,25 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
   for (const perReplicaVolume of perReplicaVolumesOf(deploy.state, existing))
     deploy.changeSet.replace("volume", perReplicaVolume, withSettings(withOwnerStack(perReplicaVolume, next), next));
   addStepWithEvent(deploy, "update", "volume", existing, describeSettingsChange(existing, next));
+}
+
+function createVolume(deploy: DeployContext, spec: VolumeSpec): void {
+  checkPerReplicaNames(deploy.state, spec);
+  const [keptOn] = spec.external ? [] : nodesWithKeptData(deploy.state, spec.name);
+  if (keptOn !== undefined)
+    deploy.warnings.push(
+      `an earlier volume ${spec.name} was removed without its data, which is still on ${keptOn}. On another node the volume starts empty. To use that data, run davit volume use ${spec.name} --node ${keptOn} after the deployment`,
+    );
+  const id = deploy.context.newId<"volume">();
+  const settingsOwner = ownerOf(spec) === undefined && hasBackupOrReplica(spec) ? { settingsStack: deploy.stack } : {};
+  deploy.changeSet.create("volume", { ...spec, ...settingsOwner, id, createdAtMs: deploy.context.nowMs });
+  addStepWithEvent(
+    deploy,
+    "create",
+    "volume",
+    { id, name: spec.name },
+    spec.external ? "external" : `driver ${spec.driver}`,
+  );
 }
 
 /** Lets the volume's retention policy remove backups again after a restore of the coordinator. */

@@ -163,10 +163,16 @@ function dataNodeOf(state: State, volume: Volume, prefix: string): Node {
   });
 }
 
-/** Returns the volume and all volumes that must move with it because a service mounts both, sorted by name. */
-export function volumeGroupOf(state: State, volume: Volume, from: NodeId): readonly Volume[] {
+/**
+ * Returns the volume and all volumes that must move with it because a service mounts both, sorted by name. They are those
+ * whose data is on the node `from`, and those that have an old copy on the node `staleOn`.
+ */
+export function volumeGroupOf(state: State, volume: Volume, from: NodeId, staleOn?: NodeId): readonly Volume[] {
   const group = new Set([volume]);
-  const volumesOnNode = [...state.volume.values()].filter(({ id }) => state.volumePin.get(id)?.nodeIds.includes(from));
+  const volumesOnNode = [...state.volume.values()].filter(({ id }) => {
+    const { nodeIds = [], staleNodeIds = [] } = state.volumePin.get(id) ?? {};
+    return nodeIds.includes(from) || (nodeIds.length === 1 && staleNodeIds.some((nodeId) => nodeId === staleOn));
+  });
   const services = [...state.service.values()];
   // The loop also visits the volumes that it adds to the set.
   for (const member of group)
@@ -178,12 +184,12 @@ export function volumeGroupOf(state: State, volume: Volume, from: NodeId): reado
 
 /**
  * Returns the volumes that must be reassigned to node `to`: this volume and those mounted together with it, except any
- * whose current data is already there.
+ * whose current data is already there. A restore of one of them may have left them on different nodes.
  */
 export function volumesToSwitch(state: State, volume: Volume, to: NodeId): readonly Volume[] {
   if (isMountedGlobally(state, volume)) return [];
   const [from = to] = state.volumePin.get(volume.id)?.nodeIds.filter((id) => id !== to) ?? [];
-  return volumeGroupOf(state, volume, from).filter(({ id }) => {
+  return volumeGroupOf(state, volume, from, to).filter(({ id }) => {
     const { nodeIds = [], conflict } = state.volumePin.get(id) ?? {};
     return conflict !== undefined || nodeIds.length !== 1 || nodeIds[0] !== to;
   });
