@@ -113,6 +113,7 @@ describe("If-Match", () => {
       "addImage",
       "addNotificationChannel",
       "addOneOffTemplate",
+      "addStandby",
       "checkNode",
       "confirmUnknownHostDead",
       "createInvitation",
@@ -126,7 +127,9 @@ describe("If-Match", () => {
       "rebalanceNodes",
       "removeImage",
       "removeNotificationChannel",
+      "removeStandby",
       "searchSnapshots",
+      "switchStandby",
       "testNotificationChannel",
       "updateLogRetention",
     ]);
