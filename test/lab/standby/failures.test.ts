@@ -67,7 +67,7 @@ describe("the primary fails", () => {
   });
 
   type Row = readonly [string, number, boolean, (host: string) => Promise<unknown>, (host: string) => Promise<unknown>];
-  const fill = `cat /dev/zero > /filler; true`;
+  const fill = `fallocate -l $(($(df --output=avail -B1 / | tail -1) - 20000000)) /filler; cat /dev/zero >> /filler; true`;
   test.each<Row>([
     ["hangs", TAKEOVER_MS, false, (host) => signal(host, "STOP"), (host) => signal(host, "CONT")],
     ["is cut off", TAKEOVER_MS, true, (host) => lab.cut(host, "all"), () => lab.heal()],
