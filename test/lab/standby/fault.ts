@@ -45,7 +45,7 @@ export async function runFault(cluster: PairCluster, { name, hits, run, undo }: 
   } finally {
     await undo?.(before);
     for (const host of nodes.filter((each) => !lab.isOn(each))) await lab.start(host);
-    await cluster.untilSettled().finally(() => load.stop());
+    await cluster.untilSettled().finally(() => void load.stop());
   }
   const after = await cluster.untilSettled();
   const result = await load.finish(after.primary);

@@ -64,7 +64,7 @@ export function toPeerStream<Out extends object, In extends object>({
     close,
     send: (message) => (closeReason === undefined ? writeLine(duplex, { message }) : undefined),
     onFrame: (listener) =>
-      void readMessages<In>(duplex, (message) => (closeReason === undefined ? listener(message) : undefined)).catch(
+      void readMessages(duplex, (message) => (closeReason === undefined ? listener(message as In) : undefined)).catch(
         (error: unknown) => close(reasonOf(error)),
       ),
     onClose: (listener) => {
@@ -74,6 +74,6 @@ export function toPeerStream<Out extends object, In extends object>({
   };
 }
 
-async function readMessages<In>(duplex: Duplex, listener: (message: In) => void): Promise<never> {
-  for (;;) listener((await readLine<{ readonly message: In }>(duplex)).message);
+async function readMessages(duplex: Duplex, listener: (message: unknown) => void): Promise<never> {
+  for (;;) listener((await readLine<{ readonly message: unknown }>(duplex)).message);
 }

@@ -6,7 +6,6 @@ import type { StandbyBackend } from "../../../api/standby-backend.ts";
 import type { JoinProgress } from "../../../contract/nodes.ts";
 import { clusterOf } from "../../../core/facts/nodes.ts";
 import { DavitError, type ErrorCode, reasonOf } from "../../../core/model/errors.ts";
-import type { NodeId } from "../../../core/model/ids.ts";
 import type { ImageBlob } from "../../../core/model/image.ts";
 import type { Node } from "../../../core/model/records.ts";
 import type { World } from "../../../core/model/world.ts";
@@ -132,7 +131,7 @@ function checkRoles({ world, machine }: StandbyOperationsInput, node: Node, witn
       "the coordinator does not run as the service davit.service, so nothing would restart it",
       "run davit backup, stop this coordinator, then run sudo davit install and sudo davit restore FILE",
     );
-  const primary = state.node.get((machine.nodeId() ?? "") as NodeId);
+  const primary = state.node.get(machine.nodeId() ?? "");
   if (primary === undefined)
     throw refusal(
       "conflict",
