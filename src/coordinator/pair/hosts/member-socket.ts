@@ -9,6 +9,7 @@ import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import { DavitError, reasonOf } from "../../../core/model/errors.ts";
 import type { ImageBlob } from "../../../core/model/image.ts";
+import { MAX_PAIR_MESSAGE_BYTES } from "../../../core/pair/messages.ts";
 import type { MemberStream } from "../../../ssh/node-links.ts";
 
 /** Who sent a forwarded request: the owner of the standby's socket, or a client of its TCP port. */
@@ -26,8 +27,8 @@ export type MemberHandler = (request: MemberRequest, stream: Duplex) => void | P
 /** Opens a stream to a service of the other member. */
 export type MemberDialer = (request: MemberRequest) => Promise<MemberStream>;
 
-/** The longest line. A list of 100,000 layers fits. */
-const MAX_LINE_BYTES = 16 * 1024 * 1024;
+/** The longest line: a message of the pair with room to spare, or a list of 100,000 layers. */
+const MAX_LINE_BYTES = 4 * MAX_PAIR_MESSAGE_BYTES;
 
 export type Listener = { readonly close: () => void };
 
@@ -108,7 +109,7 @@ export async function readLine<Value extends object>(stream: Duplex): Promise<Va
     if ("error" in value) throw new DavitError("unavailable", String(value.error));
     return value;
   }
-  throw new DavitError("too_large", "the other coordinator sent a line of more than 16 MiB");
+  throw new DavitError("too_large", `the other coordinator sent a line of more than ${MAX_LINE_BYTES} bytes`);
 }
 
 /** Yields the next `count` bytes and leaves the rest in the stream. */
