@@ -90,7 +90,8 @@ test("with two machines, the standby waits for davit takeover, loses nothing, an
 
 test("a member refuses a downgrade and a restore of its present data, and a restore from a backup ends the pair", async () => {
   const { primary, standby } = await cluster.untilSettled();
-  await lab.on(primary, `davit backup /root/backup.tar.gz && cp -L /usr/local/bin/davit /usr/local/bin/davit.previous`);
+  await lab.on(primary, "davit backup /root/backup.tar.gz");
+  await lab.copy(await buildOldVersion("0.2.0"), primary, "/usr/local/bin/davit.previous");
   expect((await lab.shell(primary, "davit upgrade --back --yes")).stderr).toContain(`davit standby rm ${standby}`);
   await cluster.member(standby).stop();
   const downgrade = await lab.shell(standby, `davit up --data-dir ${INSTALLED_DATA_DIR} --to-schema 7`);
