@@ -154,7 +154,7 @@ function dataNodeOf(state: State, volume: Volume, prefix: string): Node {
   const [id, ...otherNodeIds] = nodeIds;
   if (otherNodeIds.length > 0)
     throw new DavitError("conflict", `${prefix}: it has separate data on each of ${nodeIds.length} nodes`, {
-      hint: "for an import, an export or a restore, name one node with --node. The volumes of a global service cannot move",
+      hint: "for an import, an export or a restore, name one node with --node. The volumes of a global service cannot move. If no global service mounts it any more, choose one node's data with davit volume use",
     });
   const node = id === undefined ? undefined : state.node.get(id);
   if (node !== undefined) return node;
