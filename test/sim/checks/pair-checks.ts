@@ -129,7 +129,8 @@ export class PairChecks extends BaseObserver {
     else pair.powerOff(victim);
     let isAnswered = false;
     const lostMs = cluster.simulation.nowMs;
-    while (!isAnswered && cluster.simulation.nowMs < lostMs + API_BACK_MS) {
+    while (cluster.simulation.nowMs < lostMs + API_BACK_MS) {
+      if (isAnswered) break;
       const event = { type: "test", subject: { kind: "cluster", id: "", name: "" }, message: "" };
       cluster.machine
         .command(() => ({ ...unchanged(undefined), events: [event] }))

@@ -65,7 +65,7 @@ const MUTANTS: readonly Mutant[] = [
     in: "Standby.#attemptTakeover",
     find: "answerCount === this.#answerCount && !this.#isStopped",
     replace: "!this.#isStopped",
-    faults: ["coordinator isolated", "coordinator paused", "coordinator's disk slow", "agent's disk slow"],
+    faults: ["primary returns while the standby asks"],
   },
   {
     name: "the standby does not wait for the end of the primary's lease",
@@ -86,13 +86,7 @@ const MUTANTS: readonly Mutant[] = [
     in: "Roles.#adoptEpochs",
     find: "if (epochs.every(({ nonce }) => known.has(nonce))) return;",
     replace: "if (known.size > 0) return;",
-    faults: [
-      "takeover forced",
-      "coordinator isolated",
-      "members cut apart",
-      "coordinator killed",
-      "node cut from coordinator",
-    ],
+    faults: ["takeover while the primary works unseen"],
   },
 ];
 

@@ -169,6 +169,7 @@ describe("replication", () => {
     scenario.second.kill(100);
     setBack();
     scenario.run(5_000);
+    expect(scenario.pair.status).toMatchObject({ isProtected: true, row: { term: 1 } });
     scenario.first.powerOff();
     scenario.timeUntilSaved();
     scenario.expectNothingLost();

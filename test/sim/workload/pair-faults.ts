@@ -1,6 +1,7 @@
 // Defines the faults and commands that only a pair has. All other faults hit either member, and often the witness.
 
 import { invariant } from "../../../src/core/model/invariant.ts";
+import { GOOD_DISK } from "../fakes/agent-files.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { CoordinatorMachine } from "../world/coordinator-machine.ts";
 import type { SimPair } from "../world/pair.ts";
@@ -84,6 +85,22 @@ export const PAIR_FAULTS: readonly Fault[] = [
     scheduler.after(4_000, undefined, () => cutAtChange(1_500));
     scheduler.after(20_000, undefined, () => network.heal(current.address));
     return undefined;
+  }),
+  pairFault("primary returns while the standby asks", 60_000, 0, ({ simulation: { scheduler }, pair, chance }) => {
+    const files = pair.witness?.files;
+    if (files === undefined) return;
+    files.health = { ...files.health, syncMs: 2_000 };
+    pair.current.pause(chance.between(4_000, 5_000));
+    scheduler.after(8_000, undefined, () => (files.health = { ...files.health, syncMs: GOOD_DISK.syncMs }));
+  }),
+  pairFault("takeover while the primary works unseen", 400_000, 20_000, ({ simulation: { network }, pair }) => {
+    const { current, other } = pair;
+    if (current.file.row?.id !== other.file.row?.id) return undefined;
+    network.isolate(other.address);
+    void pair.takeOver(other);
+    // The nodes accept an epoch that the other member does not know.
+    current.kill();
+    return () => network.heal(other.address);
   }),
   pairFault("roles switched", 40_000, 0, ({ pair }) => void pair.switchRoles()),
   pairFault("standby removed", 100_000, 15_000, ({ pair }) => {
