@@ -7,11 +7,10 @@ import type { EpochChain } from "../model/lease.ts";
 import type { Head } from "./row.ts";
 import type { Reach } from "./witness-choice.ts";
 
-/**
- * Data is sent in parts of this many characters, so that a slow link still shows progress. Even with every character
- * escaped, a part stays below MAX_FRAME_BYTES.
- */
+/** Data is sent in parts of this many characters, so that a slow link still shows progress. */
 export const DATA_PART_CHARS = 512 * 1024;
+/** The longest message as JSON. Escaping turns one character into six bytes at most. */
+export const MAX_PAIR_MESSAGE_BYTES = 8 * DATA_PART_CHARS;
 
 /** The result of the last write or test write. `hung`: a write is taking too long. */
 export type DiskState = "untested" | "ok" | "full" | "failed" | "hung";
