@@ -45,5 +45,6 @@ export type ViewDependencies = {
   readonly backend: Pick<
     Backend,
     "world" | "nowMs" | "nodeContact" | "jitterOf" | "controllers" | "storage" | "notifications"
-  >;
+  > &
+    Partial<Pick<Backend, "standby">>;
 };

@@ -63,6 +63,7 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
     channels: deps.backend.notifications.channels(),
     controllers: deps.backend.controllers(),
     storage: deps.backend.storage(),
+    standby: deps.backend.standby?.view(),
     cluster: world.state.cluster.values().next().value,
     tokens: [...world.state.userToken.values()],
     causingNodeOf: (problem) => causingNodeOf(world, problem),

@@ -83,6 +83,7 @@ const clusterProblemSchema = z
     problemVariant("token_expiring", {}),
     problemVariant("coordinator_disk_low", {}),
     problemVariant("coordinator_store_failing", {}),
+    problemVariant("coordinator_unprotected", {}),
     problemVariant("coordinator_restored", {}),
     problemVariant("coordinator_lacks_changes", {}),
     problemVariant("channel_failing", {}),

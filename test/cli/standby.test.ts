@@ -4,6 +4,7 @@ import { describe, expect, test } from "vitest";
 import { checkTakeover, describeRisk } from "../../src/cli/standby/takeover.ts";
 import { standbyOptions } from "../../src/cli/system/unit.ts";
 import type { StandbyView } from "../../src/contract/standby.ts";
+import { standbyProblems } from "../../src/core/problems/standby.ts";
 import { serve } from "../api/serving.ts";
 import { Harness } from "./harness.ts";
 
@@ -16,6 +17,28 @@ async function clusterOf(count: number) {
   };
   return { backend, client, pair: backend.pair, ids, run };
 }
+
+describe("davit status with a standby", () => {
+  async function problemsOf(count: number, problem?: "standby_disk") {
+    const { pair, run, client } = await clusterOf(count);
+    await run("standby", "add", "n2");
+    pair.problem = problem;
+    return (await client("GET /v1/status")).problems.filter(({ kind }) => kind === "coordinator_unprotected");
+  }
+
+  test("a standby that cannot take over is a problem, with its reason", async () => {
+    expect(await problemsOf(3, "standby_disk")).toMatchObject([{ reason: expect.stringContaining("n2 cannot write") }]);
+  });
+
+  test("a protected cluster has no problem, and neither have two machines that only lack a witness", async () => {
+    expect([await problemsOf(3), await problemsOf(2)]).toEqual([[], []]);
+  });
+
+  test("a node that the standby does not reach is a problem", () => {
+    const view: StandbyView = { state: "protected", isPaired: true, standby: "n2", unreachedByStandby: ["n4"] };
+    expect(standbyProblems(view, "n1", 4)).toMatchObject([{ reason: expect.stringContaining("n2 does not reach n4") }]);
+  });
+});
 
 describe("davit standby add", () => {
   test("davit standby add gives the node the key and the options, with its own address, and prints the roles", async () => {

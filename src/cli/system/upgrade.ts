@@ -129,6 +129,7 @@ async function upgradeCluster(
   // An object is not a step. It describes why the coordinator cannot be upgraded.
   if (typeof step === "object") return throwIfProblems([step, ...problems]);
   throwIfProblems(problems);
+  if (step !== "none") await refuseIfPair(context, "upgrade the coordinator");
   const isUpToDate = step === "none" && (await areNodesUpToDate(context, steps));
   if (!(await confirmPlan(context, flags, renderPlan(step, steps), isUpToDate))) return;
   await uploadOtherArchitectures(host, facts, targets, coordinatorArch);
@@ -196,7 +197,7 @@ async function downgradeCluster(
     throw new DavitError("conflict", `cannot return to the previous version: ${facts.binary}.previous does not run`, {
       hint: "nothing was changed. Put the binary of the previous release at that path, then run the same command again",
     });
-  await refuseDowngradeOfPair(context);
+  await refuseIfPair(context, "return to the previous version");
   const formats = facts.previousFormats;
   const nodes = await listNodesIfReachable(context, facts);
   await checkServicesSupported(context, nodes, formats.protocol);
@@ -218,12 +219,15 @@ async function downgradeCluster(
   printResult(context, "the previous version is running again");
 }
 
-/** A coordinator that does not answer is checked later, because a member's database cannot be converted. */
-async function refuseDowngradeOfPair(context: CliContext): Promise<void> {
+/**
+ * A restart would hand over to the standby, which has the other version. A coordinator that does not answer passes this
+ * check, but a member's database is never converted back.
+ */
+async function refuseIfPair(context: CliContext, action: string): Promise<void> {
   const view = await (await context.client())("GET /v1/standby").catch(() => undefined);
   if (view === undefined || view.state === "none") return;
-  throw new DavitError("conflict", "cannot return to the previous version: the coordinator has a standby", {
-    hint: `nothing was changed. Run davit standby rm ${view.standby ?? "NODE"} first`,
+  throw new DavitError("conflict", `cannot ${action}: the cluster has a standby`, {
+    hint: `nothing was changed. Run davit standby rm ${view.standby ?? "NODE"}, then this command on the primary's machine`,
   });
 }
 

@@ -65,7 +65,10 @@ const PROBLEMS: Readonly<Record<PairProblemKind, (names: Names) => readonly [mes
     `the coordinator on ${other} is no longer a member of this pair`,
     `davit standby add ${other}`,
   ],
-  standby_too_old: ({ other }) => [`the standby ${other} runs an older davit than the primary`, "davit upgrade"],
+  standby_too_old: ({ other }) => [
+    `the standby ${other} runs an older davit than the primary`,
+    `davit standby add ${other}`,
+  ],
   standby_disk: ({ other }) => [
     `the standby ${other} cannot write to its disk. Free some space there, or check the disk`,
   ],

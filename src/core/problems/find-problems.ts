@@ -6,6 +6,7 @@ import type { JobView } from "../../contract/jobs.ts";
 import type { NodeView } from "../../contract/nodes.ts";
 import type { NotificationChannelView } from "../../contract/notifications.ts";
 import type { ServiceView } from "../../contract/services.ts";
+import type { StandbyView } from "../../contract/standby.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
@@ -20,6 +21,7 @@ import { type CoordinatorFacts, findRuntimeFailures, nodeProblems } from "./node
 import { compareProblems } from "./order.ts";
 import { restoreProblems } from "./restore.ts";
 import { jobProblems, serviceProblems, type ServiceRecords, serviceWarnings } from "./services.ts";
+import { standbyProblems } from "./standby.ts";
 import { tokenProblems } from "./tokens.ts";
 import { deletionProblems, volumeProblems } from "./volumes.ts";
 
@@ -34,6 +36,7 @@ export type ClusterViews = CoordinatorFacts & {
   readonly channels: readonly NotificationChannelView[];
   readonly controllers: readonly ControllerStatus[];
   readonly storage: StorageStatus;
+  readonly standby?: StandbyView | undefined;
   readonly cluster?: Cluster | undefined;
   readonly tokens: readonly UserToken[];
   readonly causingNodeOf: (problem: ClusterProblem) => ClusterProblem["causedByNode"];
@@ -64,6 +67,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
     ...views.channels.flatMap(channelProblems),
     ...views.controllers.flatMap(controllerProblems),
     ...storageProblems(views.storage),
+    ...(views.standby === undefined ? [] : standbyProblems(views.standby, views.storage.hostName, views.nodes.length)),
     ...restoreProblems(
       views.cluster ?? {},
       views.storage.hostName,

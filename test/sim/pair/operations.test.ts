@@ -187,7 +187,10 @@ describe("upgrades", () => {
     void pair.switchRoles();
     scenario.run(10_000);
     expect(second.file.schema).toBe(SIM_SCHEMA + 1);
-    expect(pair.status?.problem).toMatchObject({ kind: "standby_too_old", command: "davit upgrade" });
+    expect(pair.status?.problem).toMatchObject({
+      kind: "standby_too_old",
+      command: expect.stringMatching(/^davit standby add /),
+    });
     first.newestSchema += 1;
     first.stop();
     scenario.timeUntil(() => scenario.isWhole);

@@ -1,0 +1,36 @@
+// Finds the problems of a cluster with a standby coordinator: the standby could not take over, or could not drive all
+// nodes afterwards. Pure.
+
+import type { StandbyView } from "../../contract/standby.ts";
+import type { ClusterProblem } from "../../contract/status.ts";
+import { problemOf, subjectOf } from "./problem.ts";
+
+/** A primary, a standby and a witness. */
+const MIN_NODES_FOR_WITNESS = 3;
+
+export function standbyProblems(view: StandbyView, hostName: string, nodeCount: number): readonly ClusterProblem[] {
+  const cause = causeOf(view, nodeCount);
+  if (cause === undefined) return [];
+  const subject = subjectOf("coordinator", { id: "coordinator", name: hostName });
+  return [
+    problemOf(subject, { kind: "coordinator_unprotected", severity: "warning", summary: "is not protected", ...cause }),
+  ];
+}
+
+function causeOf(
+  { problem, standby, unreachedByStandby }: StandbyView,
+  nodeCount: number,
+): Pick<ClusterProblem, "reason" | "remedy"> | undefined {
+  // Two machines cannot have a witness, so for them this is the best state.
+  if (problem !== undefined && !(problem.kind === "no_witness" && nodeCount < MIN_NODES_FOR_WITNESS)) {
+    return {
+      reason: problem.message,
+      remedy: "Run davit standby ls. It names the command that helps, if there is one.",
+    };
+  }
+  if (unreachedByStandby.length === 0) return undefined;
+  return {
+    reason: `the standby ${standby} does not reach ${unreachedByStandby.join(", ")}, so it could not drive them after a takeover`,
+    remedy: `Allow SSH from ${standby} in the firewalls of these nodes.`,
+  };
+}
