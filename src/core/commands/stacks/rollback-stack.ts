@@ -4,6 +4,7 @@
 import type { DeployStepView } from "../../../contract/stacks.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { Service } from "../../model/records.ts";
+import type { ServiceSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { ChangeSet } from "../change-set.ts";
 import type { Command } from "../command.ts";
@@ -31,6 +32,7 @@ export function rollbackStack(name: string): Command<DeployResult> {
       if (target.version !== service.previousVersion)
         warnings.push(`version ${service.previousVersion} of ${service.name} is skipped, because it failed`);
       const current = currentVersion(state, service);
+      warnings.push(...exchangedVolumeWarnings(current.spec, target.spec));
       reverted.push(applyRollback(changeSet, service, target.version, context));
       steps.push({
         kind: "update",
@@ -48,6 +50,15 @@ export function rollbackStack(name: string): Command<DeployResult> {
     restartDependents(state, changeSet, reverted, context);
     return changeSet.finish({ stack: name, steps, warnings });
   };
+}
+
+/** Warns of each path at which the earlier version mounts another volume, whose data may be outdated. */
+function exchangedVolumeWarnings(current: ServiceSpec, target: ServiceSpec): readonly string[] {
+  return current.template.container.mounts.flatMap((mount) => {
+    const earlier = target.template.container.mounts.find((candidate) => candidate.target === mount.target);
+    if (mount.kind !== "volume" || earlier?.kind !== "volume" || earlier.volume === mount.volume) return [];
+    return `${current.name} uses the volume ${earlier.volume} again instead of ${mount.volume}. What it has written since stays in ${mount.volume}`;
+  });
 }
 
 /**

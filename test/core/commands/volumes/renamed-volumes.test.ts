@@ -1,0 +1,17 @@
+// Tests what davit says when a service changes between two volumes at the same path.
+
+import { expect, test } from "vitest";
+import { deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
+import { rollbackStack } from "../../../../src/core/commands/stacks/rollback-stack.ts";
+import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
+import { Shop } from "../shop-with-data.ts";
+
+test.each([
+  ["renamed", [expect.stringContaining("shop_db uses the volume data again instead of renamed")]],
+  ["data", []],
+])("a rollback of a stack warns only if it brings back another volume (current volume: %s)", (volume, warnings) => {
+  const shop = new Shop();
+  shop.run(deployStack(stackOf("shop", [serviceOf("shop", "db", { replicas: 1, image: "db:v2", volume })])));
+  shop.settle();
+  expect(shop.run(rollbackStack("shop")).warnings).toEqual(warnings);
+});
