@@ -1,6 +1,10 @@
 // Tests the `davit standby` commands and the checks of `davit takeover`, against the real API with a fake pair.
 
-import { describe, expect, test } from "vitest";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { isOwnFile, refuseStoppedCoordinator } from "../../src/cli/standby/host.ts";
 import { checkTakeover, describeRisk } from "../../src/cli/standby/takeover.ts";
 import { standbyOptions } from "../../src/cli/system/unit.ts";
 import type { StandbyView } from "../../src/contract/standby.ts";
@@ -173,5 +177,30 @@ describe("davit takeover", () => {
     expect(describeRisk(view("waiting", "vote_on_primary"))).toContain("Nothing is lost, unless n1");
     for (const risky of [view("waiting", "vote_refused"), view("waiting", "not_paired"), undefined])
       expect(describeRisk(risky)).toContain("are lost");
+  });
+});
+
+describe("the data directory on a standby's machine", () => {
+  test("davit standby rm deletes davit's own files, but not a user's copies of them", () => {
+    const own = ["davit.db", "davit.db-wal", "davit.db.schema-14", "secret.key", "agent-x64-b79e376f.gz", "images"];
+    const others = ["davit.db.bak", "secret.key.old", "agent-notes", "replaced-2026-01-01T00-00-00"];
+    expect([...own, ...others].filter(isOwnFile)).toEqual(own);
+  });
+
+  test("a standby is not installed over the data of a stopped coordinator, unless that was a member of a pair", () => {
+    const folder = mkdtempSync(join(tmpdir(), "davit-standby-"));
+    onTestFinished(() => rmSync(folder, { recursive: true }));
+    expect(() => refuseStoppedCoordinator(folder)).not.toThrow();
+    writeFileSync(join(folder, "davit.db"), "");
+    expect(() => refuseStoppedCoordinator(folder)).toThrow("has the data of a stopped coordinator");
+    writeFileSync(join(folder, "member.json"), "{}");
+    expect(() => refuseStoppedCoordinator(folder)).not.toThrow();
+  });
+
+  test("a failed installation of a standby removes what it has written to the node", async () => {
+    const { pair, run } = await clusterOf(3);
+    pair.hostResult = { exitCode: 1, stdout: "", stderr: "davit: cannot start the service" };
+    expect((await run("standby", "add", "n2")).exitCode).not.toBe(0);
+    expect(pair.hostCalls.map(({ verb }) => verb)).toEqual(["add", "rm"]);
   });
 });

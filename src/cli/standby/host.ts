@@ -34,8 +34,19 @@ import {
   UNIT_NAME,
 } from "../system/unit.ts";
 
-/** Matches what a coordinator writes to its data directory, except the folders `replaced-…` with earlier data. */
-const OWN_FILES = /^(davit\.(db|sock)|secret\.key|agent-|usage\.gz|images$|lock$|member\.json|votes\.json|disk-test)/;
+/** What a coordinator writes to its data directory, except the folders `replaced-…` with earlier data. */
+const OWN_FILES = [
+  /^davit\.db(\.copy|\.schema-\d+)?(-wal|-shm)?$/,
+  /^davit\.sock(-network|-loopback)?$/,
+  /^(secret\.key|usage\.gz|member\.json|votes\.json)(\.new)?$/,
+  /^agent-\w+-[0-9a-f]+\.gz$/,
+  /^(images|lock|disk-test)$/,
+] as const;
+
+/** Whether `davit standby rm` deletes this file. Users keep their own copies beside davit's, such as `davit.db.bak`. */
+export function isOwnFile(name: string): boolean {
+  return OWN_FILES.some((pattern) => pattern.test(name));
+}
 
 export const standbyHost = buildCommand<Record<never, never>, [string], CliContext>({
   docs: { brief: "install or remove the service of a standby on this machine; the primary runs this" },
@@ -58,6 +69,7 @@ async function addStandby(context: CliContext, setUp: StandbySetUp): Promise<Sta
   if (isPackaged) checkPackage();
   const wasActive = isServiceActive();
   if (wasActive) await refuseOtherCluster(context, dataDir, setUp.clusterId);
+  else refuseStoppedCoordinator(dataDir);
   const binary = isPackaged ? PACKAGED_BINARY : installBinary(context);
   mkdirSync(dataDir, { recursive: true, mode: 0o700 });
   if (wasActive) systemctl("stop", UNIT_NAME);
@@ -92,14 +104,24 @@ async function refuseOtherCluster({ env }: CliContext, dataDir: string, clusterI
   throw new DavitError("conflict", "the coordinator of another cluster runs there", { hint: "choose another node" });
 }
 
-/** Does nothing unless the data belongs to this pair. */
+/** Opening the data of a stopped coordinator would migrate it, although it may belong to another cluster. */
+export function refuseStoppedCoordinator(dataDir: string): void {
+  if (!existsSync(join(dataDir, "davit.db")) || existsSync(join(dataDir, MEMBER_FILE))) return;
+  throw new DavitError("conflict", `${dataDir} there has the data of a stopped coordinator`, {
+    hint: "choose another node, or move that directory away if its coordinator is no longer needed",
+  });
+}
+
+/** Deletes only the data of this pair. */
 function removeStandby({ pair }: StandbyRemoval): void {
   const dataDir = findService()?.dataDir ?? DATA_DIR;
   const text = readFileOrEmpty(join(dataDir, MEMBER_FILE));
-  if (text === "" || (JSON.parse(text) as MemberIdentity).pair !== pair) return;
+  if (text === "" && !existsSync(join(dataDir, "secret.key"))) return;
+  if (text === "" || (JSON.parse(text) as MemberIdentity).pair !== pair)
+    throw new DavitError("conflict", `the data in ${dataDir} is no longer that of this standby, so it stays`);
   systemctl("disable", "--now", UNIT_NAME);
   // The member's file goes last, because it marks the rest as a standby's data.
-  const names = readdirSync(dataDir).filter((name) => OWN_FILES.test(name) && name !== MEMBER_FILE);
+  const names = readdirSync(dataDir).filter((name) => isOwnFile(name) && name !== MEMBER_FILE);
   for (const name of [...names, MEMBER_FILE]) rmSync(join(dataDir, name), { recursive: true, force: true });
   if (dataDir === DATA_DIR && readdirSync(dataDir).length === 0) rmdirSync(dataDir);
 }

@@ -17,6 +17,9 @@ export const FENCE_FILES = {
   killedPrefix: "fence-killed-",
 } as const;
 
+/** Without these conditions, a host that lacks bash would restart the watchdog without end, and could not sleep. */
+const NEEDS_BASH = "ConditionPathExists=|/bin/bash\nConditionPathExists=|/usr/bin/bash";
+
 /**
  * Returns the texts of both units by name. Without default dependencies, the watchdog runs until the very end of a
  * shutdown. `slicePath` is the folder that holds the tasks' cgroups.
@@ -28,6 +31,7 @@ export function fenceUnits(runtimeDir: string, slicePath: string): Readonly<Reco
     [WATCHDOG_UNIT]: `[Unit]
 Description=davit watchdog for tasks that must never run twice
 ConditionPathExists=${script}
+${NEEDS_BASH}
 DefaultDependencies=no
 IgnoreOnIsolate=yes
 StartLimitIntervalSec=0
@@ -46,6 +50,7 @@ MemorySwapMax=0
     [SLEEP_UNIT]: `[Unit]
 Description=Kill davit's tasks that must never run twice before the host sleeps
 ConditionPathExists=${script}
+${NEEDS_BASH}
 DefaultDependencies=no
 Before=sleep.target
 StopWhenUnneeded=yes

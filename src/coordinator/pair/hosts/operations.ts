@@ -112,12 +112,25 @@ async function addStandby(
   const output = await step(input, report, "install", "install the coordinator's service", () =>
     runOnHost(input, node, "add", setUp),
   ).catch(async (error: unknown) => {
-    if (isNew) await member.remove();
+    if (isNew) await undoAdd(input, node);
     throw error;
   });
   const { binaryFolder, notes } = JSON.parse(lastLine(output)) as StandbySetUpResult;
   for (const message of notes) report({ step: "install", state: "done", message, elapsedMs: 0 });
   if (binaryFolder !== undefined) await copyOtherBinaries(input, node, binaryFolder, report);
+}
+
+/** The installation may have failed after it has written the cluster's key to the node. */
+async function undoAdd(input: StandbyOperationsInput, node: Node): Promise<void> {
+  const { row } = input.member.status();
+  await input.member.remove();
+  if (row === undefined) return;
+  await runOnHost(input, node, "rm", { pair: row.id } satisfies StandbyRemoval).catch((error: unknown) =>
+    input.log.warn("cannot clean up after the failed installation of a standby", {
+      node: node.name,
+      reason: reasonOf(error),
+    }),
+  );
 }
 
 /** Throws unless these nodes can take their roles. Returns the node of this machine. */
