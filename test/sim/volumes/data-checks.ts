@@ -75,6 +75,9 @@ export class DataChecks extends BaseObserver {
       if (change.kind === "volumeTransfer" && change.op === "put" && change.record.failure !== undefined)
         this.#attemptFailed(coordinator, change.record);
     for (const { type, subject } of events) if (CHOICE_EVENTS.has(type)) this.userChose(subject.name);
+    // Bringing back replaced data also switches the other volumes of its services, and davit must say so.
+    if (events.some(({ type }) => type === "volume.imported"))
+      for (const { type, subject } of events) if (type === "volume.located") this.userChose(subject.name);
     // A copy that was made before the first write shares no write with the backups, although it is the same volume.
     for (const { type, subject } of events)
       if (type === "volume.promoted" && this.#hasEmptyCopy(subject.name)) this.userAllowedBackupsOf(subject.name);

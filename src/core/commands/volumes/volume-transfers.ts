@@ -32,7 +32,7 @@ import { putPin, repin } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
 import { removeStaleData, switchData } from "./volumes.ts";
-import { checkNoPendingDeletion, volumeExists, FIRST_PROTOCOL_WITH_COMMANDS } from "./volume-deletions.ts";
+import { checkNoPendingDeletion, nodeName, volumeExists, FIRST_PROTOCOL_WITH_COMMANDS } from "./volume-deletions.ts";
 
 type WorldOf = (state: State) => World;
 
@@ -446,8 +446,12 @@ function finishUndoingReplacement(state: State, changeSet: ChangeSet, volume: Vo
     changeSet.remove("volume", source);
     changeSet.change({ op: "delete", kind: "volumePin", id: source.id });
   }
-  for (const member of volumesToSwitch(state, volume, to))
+  for (const member of volumesToSwitch(state, volume, to)) {
     switchData(state, changeSet, member, { to, generation: id, nowMs: startedAtMs, exists: true });
+    if (member.id === volume.id) continue;
+    const message = `volume ${member.name} uses its old copy on ${nodeName(state, to)} from now on, because its services also mount ${volume.name}`;
+    changeSet.event({ type: "volume.located", subject: { kind: "volume", id: member.id, name: member.name }, message });
+  }
 }
 
 function importedPin(
