@@ -131,22 +131,33 @@ test("`node drain` and `node rm` name the backups and the unused volumes on the 
   }
 });
 
-test("`volume use` brings both volumes of a service to a node with their old copies, also if they are on different nodes", async () => {
-  const { backend, client, id } = await serveShop();
-  const { state } = backend.model;
-  const n3 = backend.model.node("n3");
-  const store = serviceOf("shop", "store", { replicas: 1, volume: "shop_data" });
-  const { container } = store.template;
-  const mounts = container.mounts.flatMap((mount) => [mount, { ...mount, volume: "shop_logs", target: "/logs" }]);
-  const template = { ...store.template, container: { ...container, mounts } };
-  await deploy(client, stackOf("shop", [{ ...store, template }]));
-  const logs = [...state.volume.values()].find(({ name }) => name === "shop_logs")?.id ?? expect.fail("no volume");
-  state.volumePin.set(logs, { id: logs, nodeIds: [n3], createdOnNodeIds: [n3], staleNodeIds: [N2] });
-  backend.model.lose(n3);
-  const cli = new Harness({ client });
-  expect(await cli.run("volume", "use", "shop_data", "--node", "n2"), cli.stderr).toBe(0);
-  expect([id, logs].map((volume) => state.volumePin.get(volume)?.nodeIds)).toEqual([[N2], [N2]]);
-});
+test.each(["on different nodes", "both in dispute"])(
+  "`volume use` brings both volumes of a service to a node with their copies, also if they are %s",
+  async (situation) => {
+    const { backend, client, id } = await serveShop();
+    const { state } = backend.model;
+    const n3 = backend.model.node("n3");
+    const store = serviceOf("shop", "store", { replicas: 1, volume: "shop_data" });
+    const { container } = store.template;
+    const mounts = container.mounts.flatMap((mount) => [mount, { ...mount, volume: "shop_logs", target: "/logs" }]);
+    const template = { ...store.template, container: { ...container, mounts } };
+    await deploy(client, stackOf("shop", [{ ...store, template }]));
+    const logs = [...state.volume.values()].find(({ name }) => name === "shop_logs")?.id ?? expect.fail("no volume");
+    state.volumePin.set(logs, { id: logs, nodeIds: [n3], createdOnNodeIds: [n3], staleNodeIds: [N2] });
+    if (situation === "both in dispute")
+      for (const volume of [id, logs])
+        state.volumePin.set(volume, {
+          id: volume,
+          nodeIds: [],
+          staleNodeIds: [N1, N2],
+          conflict: { kind: "diverged", nodes: ["n1", "n2"], lineages: [] },
+        });
+    backend.model.lose(n3);
+    const cli = new Harness({ client });
+    expect(await cli.run("volume", "use", "shop_data", "--node", "n2"), cli.stderr).toBe(0);
+    expect([id, logs].map((volume) => state.volumePin.get(volume)?.nodeIds)).toEqual([[N2], [N2]]);
+  },
+);
 
 test("a deploy warns if no second node can hold a volume's replica", async () => {
   const { backend, client } = await serve();

@@ -165,13 +165,15 @@ function dataNodeOf(state: State, volume: Volume, prefix: string): Node {
 
 /**
  * Returns the volume and all volumes that must move with it because a service mounts both, sorted by name. They are those
- * whose data is on the node `from`, and those that have an old copy on the node `staleOn`.
+ * whose data is on the node `from`, and those that have an old or disputed copy on the node `staleOn`.
  */
 export function volumeGroupOf(state: State, volume: Volume, from: NodeId, staleOn?: NodeId): readonly Volume[] {
   const group = new Set([volume]);
   const volumesOnNode = [...state.volume.values()].filter(({ id }) => {
-    const { nodeIds = [], staleNodeIds = [] } = state.volumePin.get(id) ?? {};
-    return nodeIds.includes(from) || (nodeIds.length === 1 && staleNodeIds.some((nodeId) => nodeId === staleOn));
+    const { nodeIds = [], staleNodeIds = [], conflict } = state.volumePin.get(id) ?? {};
+    const otherCopies = conflict === undefined ? staleNodeIds : [...nodeIds, ...staleNodeIds];
+    const hasData = nodeIds.length === 1 || conflict !== undefined;
+    return nodeIds.includes(from) || (hasData && otherCopies.some((nodeId) => nodeId === staleOn));
   });
   const services = [...state.service.values()];
   // The loop also visits the volumes that it adds to the set.
