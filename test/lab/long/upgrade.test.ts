@@ -154,10 +154,10 @@ const KILLS_BACK: readonly Kill[] = [
   ["coordinator  restart", "the coordinator"],
 ];
 
-/** Kills a unit's main process. Waits for it first, because the unit may be just starting. */
+/** Kills a unit's main process. Tries until there is one, because the unit may be just starting or stopping. */
 function killUnit(host: string, unit: string): Promise<string> {
   const pid = `pid=$(systemctl show -P MainPID ${unit})`;
-  return lab.on(host, `until ${pid}; [ "$pid" != 0 ]; do sleep 0.05; done; kill -KILL "$pid"`);
+  return lab.on(host, `until ${pid}; [ "$pid" != 0 ] && kill -KILL "$pid"; do sleep 0.05; done`);
 }
 
 /**
