@@ -2,6 +2,7 @@
 // proceed now. A run and the schedule's next time are saved in one transaction. If several scheduled times were missed,
 // only one run is started. Pure.
 
+import { hasOnlyOtherCopy } from "../../facts/volume-replicas.ts";
 import { withoutExpiredFailure } from "../../facts/volume-backups.ts";
 import { transferOf, uncopyableReason } from "../../facts/volume-transfers.ts";
 import { volumeHold } from "../../facts/volume-holds.ts";
@@ -154,11 +155,12 @@ export function backupReadiness(world: World, record: VolumeBackup, run: BackupR
   if (volume === undefined) return fail("the volume was removed");
   const uncopyable = uncopyableReason(volume);
   if (uncopyable !== undefined) return fail(`davit cannot copy the data: ${uncopyable}`);
-  const { nodeIds = [], staleNodeIds = [], isMissing } = state.volumePin.get(record.id) ?? {};
+  const { nodeIds = [], isMissing } = state.volumePin.get(record.id) ?? {};
   if (run.replacedNodeId !== undefined && !nodeIds.some((id) => id === run.replacedNodeId || id === run.nodeId))
     return fail("the volume has changed to another node since the restore was requested");
   // A move or a promotion can supersede the data on the run's node while the run waits.
-  const isSuperseded = run.kind !== "restore" && staleNodeIds.some((id) => id === run.nodeId && !nodeIds.includes(id));
+  const isSuperseded =
+    run.kind !== "restore" && run.nodeId !== undefined && hasOnlyOtherCopy(state, volume, run.nodeId);
   const [nodeId, ...otherNodeIds] = run.nodeId === undefined || isSuperseded ? nodeIds : [run.nodeId];
   if (nodeId === undefined) return fail("no node has its data yet");
   if (otherNodeIds.length > 0) return fail(`it has separate data on each of ${nodeIds.length} nodes`);
