@@ -35,7 +35,7 @@ export function describeStep(step: Step, state: State): string {
       return `remove ${nameOf(step.taskId, state)} from all routes: ${step.reason}`;
     case "stop":
       return `stop ${nameOf(step.taskId, state)}: ${step.reason}`;
-    case "dateStop":
+    case "setStopGeneration":
       return `wait until ${nameOf(step.taskId, state)} has stopped or its lease has expired`;
     case "removeTask":
       return `delete ended task ${nameOf(step.taskId, state)}`;
@@ -138,7 +138,7 @@ export function stepToEvent(step: Step, state: State): EventDraft | undefined {
     case "setWeight":
     case "pin":
     case "start":
-    case "dateStop":
+    case "setStopGeneration":
     case "deregister":
     case "removeTask":
     case "markStable":

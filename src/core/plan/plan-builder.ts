@@ -207,10 +207,10 @@ export class PlanBuilder {
   }
 
   /** Starts the wait for the end of a task with a lease that a command has stopped, such as `volume promote`. */
-  dateStop({ record, template, isTerminating }: EvaluatedTask): void {
+  setStopGeneration({ record, template, isTerminating }: EvaluatedTask): void {
     if (template?.onLeaseLost !== "stop" || record.desired !== "shutdown" || !isTerminating) return;
     if (record.stopGeneration === undefined)
-      this.steps.push({ kind: "dateStop", taskId: record.id, stopGeneration: this.view.nextGeneration });
+      this.steps.push({ kind: "setStopGeneration", taskId: record.id, stopGeneration: this.view.nextGeneration });
   }
 
   /**

@@ -142,7 +142,7 @@ function planService(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRunTim
   const stepCountBefore = builder.steps.length;
   for (const task of tasks) {
     builder.finishDeregistration(task);
-    builder.dateStop(task);
+    builder.setStopGeneration(task);
   }
   pruneOrphans(builder, tasks);
   if (stopObsoletePreparedTasks(builder, snapshot) || dropMoves(builder, snapshot)) return;

@@ -61,7 +61,7 @@ export function planRemovedService(
 ): void {
   for (const task of tasks) {
     builder.finishDeregistration(task);
-    builder.dateStop(task);
+    builder.setStopGeneration(task);
     if (task.isActive) builder.stopGracefully(task, "its service was removed");
     else if (task.hasEnded) pruneTask(builder, task);
   }

@@ -70,7 +70,7 @@ export type Step =
       readonly stopGeneration?: number;
     }
   /** Sets `stopGeneration` for a task that a command has stopped. Commands do not know the generation. */
-  | { readonly kind: "dateStop"; readonly taskId: TaskId; readonly stopGeneration: number }
+  | { readonly kind: "setStopGeneration"; readonly taskId: TaskId; readonly stopGeneration: number }
   /**
    * Removes an ended task: its agent removes the container, then the record is deleted. With `isImmediate`, there is no
    * agent to wait for and the record is deleted immediately.
@@ -131,7 +131,7 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
     case "start":
     case "wait":
     case "deregister":
-    case "dateStop":
+    case "setStopGeneration":
     case "stop":
     case "resize":
       return editTask(state, step.taskId, taskEditOf(step));
@@ -189,7 +189,10 @@ function createTaskChanges({ task, volumes = [] }: Extract<Step, { kind: "create
   return [...volumeChanges, { op: "put", kind: "task", record: task }];
 }
 
-type TaskEditStep = Extract<Step, { kind: "place" | "start" | "wait" | "deregister" | "stop" | "dateStop" | "resize" }>;
+type TaskEditStep = Extract<
+  Step,
+  { kind: "place" | "start" | "wait" | "deregister" | "stop" | "setStopGeneration" | "resize" }
+>;
 type ReleaseStep = Extract<Step, { kind: "quarantineAddresses" }>;
 
 /** Returns the service record after a rollback. Requests to pause or promote the failed update are dropped. */
@@ -232,7 +235,7 @@ function taskEditOf(step: TaskEditStep): (task: Task) => Task {
       return ({ onlyPrepare: _onlyPrepare, startsAfter: _startsAfter, ...task }) => withoutWaitFields(task);
     case "wait":
       return (task) => ({ ...withoutWaitFields(task), ...(step.reason === "" ? {} : waitFields(step)) });
-    case "dateStop":
+    case "setStopGeneration":
       return (task) => ({ ...task, stopGeneration: step.stopGeneration });
     case "resize":
       return (task) => ({ ...task, specVersion: step.version, resize: step.resize });
