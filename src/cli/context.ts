@@ -80,7 +80,7 @@ export interface CliContext extends CommandContext {
   readonly pipeIn: (() => AsyncIterable<Uint8Array>) | undefined;
   /** Streams standard input from its start, any number of times. Returns undefined unless it is a regular file. */
   readonly openStdinFile: () => AsyncIterable<Uint8Array> | undefined;
-  /** Reads all of standard input as text. */
+  /** Reads all of standard input as text. Rejects with `too_large` after a few megabytes. */
   readonly readStdin: () => Promise<string>;
   /** Calls the listener on Ctrl-C instead of exiting. Returns a function that removes the listener. */
   readonly onInterrupt: (listener: () => void) => () => void;

@@ -4,6 +4,8 @@ import { createReadStream, fstatSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { Writable } from "node:stream";
 import type { DavitClient } from "../client/types.ts";
+import { DavitError } from "../core/model/errors.ts";
+import { limited } from "../images/streams.ts";
 import type { ClusterFlags } from "./clusters/choose-cluster.ts";
 import { ClusterSelection } from "./clusters/cluster-selection.ts";
 import { connectTo, type CoordinatorAddress, parseHost } from "./connect.ts";
@@ -11,6 +13,9 @@ import type { CliContext, StreamName, Terminal } from "./context.ts";
 
 /** The size to assume if a terminal does not report one. */
 const DEFAULT_TERMINAL_SIZE = { columns: 120, rows: 40 };
+
+/** The size limit of a Compose file. Secrets, passwords and tokens are smaller. */
+const MAX_STDIN_BYTES = 2 * 1024 * 1024;
 
 /** Writes to standard output, and resolves once the data is written. Never rejects. */
 export type WriteOut = (data: string | Uint8Array) => Promise<void>;
@@ -53,12 +58,21 @@ export function createProcessContext(
     pipeIn: process.stdin.isTTY ? undefined : () => Bun.stdin.stream(),
     openStdinFile: () =>
       fstatSync(0).isFile() ? createReadStream("", { fd: 0, start: 0, autoClose: false }) : undefined,
-    readStdin: async () => await Bun.stdin.text(),
+    readStdin,
     onInterrupt: (listener) => {
       process.once("SIGINT", listener);
       return () => void process.off("SIGINT", listener);
     },
   };
+}
+
+async function readStdin(): Promise<string> {
+  const tooLarge = (): DavitError =>
+    new DavitError("too_large", `cannot read standard input: it is larger than ${MAX_STDIN_BYTES / 1_048_576} MiB`, {
+      hint: "check the file or the program that it comes from. Nothing was changed",
+    });
+  const chunks = await Array.fromAsync(limited(Bun.stdin.stream(), MAX_STDIN_BYTES, tooLarge));
+  return new TextDecoder().decode(Buffer.concat(chunks));
 }
 
 /** Follows https://no-color.org: colours are off if NO_COLOR is set and not empty. */

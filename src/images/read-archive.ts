@@ -5,12 +5,11 @@
 import { createHash } from "node:crypto";
 import { type FileHandle, mkdtemp, open, rm } from "node:fs/promises";
 import { join, posix } from "node:path";
-import { Readable } from "node:stream";
-import { extract } from "tar-stream";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { type ImageBlob, type ImageContent, MAX_IMAGE_BYTES } from "../core/model/image.ts";
 import { type BlobSource, jsonField, readImageContent, readJson } from "./config.ts";
 import { type Bytes, decompressed, readRange } from "./streams.ts";
+import { tarEntries } from "./tar-entries.ts";
 
 /** The maximum number of entries in an archive. Older engines write four entries for each layer. */
 const MAX_ENTRIES = 20_000;
@@ -94,23 +93,12 @@ class UnpackedFiles implements BlobSource {
 }
 
 async function unpack(bytes: Bytes, files: UnpackedFiles): Promise<void> {
-  const entries = extract();
-  const source = Readable.from(decompressed(bytes), { objectMode: false });
-  source.on("error", (error) => entries.destroy(error));
-  source.on("data", (chunk: Uint8Array) => entries.write(chunk) || source.pause());
-  source.on("end", () => entries.end(undefined));
-  entries.on("drain", () => source.resume());
   let count = 0;
-  try {
-    for await (const entry of entries) {
-      if (++count > MAX_ENTRIES)
-        throw new DavitError("too_large", `it has more than ${MAX_ENTRIES} files, so it is not an image`);
-      // skip links: they point to a duplicate layer, which is found by its digest anyway
-      if (entry.header.type === "file") await files.add(entry.header.name, decompressed(entry as Bytes));
-      else entry.resume();
-    }
-  } finally {
-    source.destroy();
+  for await (const { name, isFile, content } of tarEntries(decompressed(bytes))) {
+    if (++count > MAX_ENTRIES)
+      throw new DavitError("too_large", `it has more than ${MAX_ENTRIES} files, so it is not an image`);
+    // skip links: they point to a duplicate layer, which is found by its digest anyway
+    if (isFile) await files.add(name, decompressed(content));
   }
 }
 

@@ -84,6 +84,16 @@ export async function* withIdleTimeout(
   }
 }
 
+/** Throws the error of `tooLarge` as soon as the stream has had more than `maxBytes`, and stops reading it. */
+export async function* limited(bytes: Bytes, maxBytes: number, tooLarge: () => Error): AsyncGenerator<Uint8Array> {
+  let size = 0;
+  for await (const chunk of bytes) {
+    size += chunk.length;
+    if (size > maxBytes) throw tooLarge();
+    yield chunk;
+  }
+}
+
 /** Reads the whole stream into a string. Use it for small streams only. */
 export async function readAsText(bytes: Bytes): Promise<string> {
   return Buffer.concat(await Array.fromAsync(bytes)).toString();

@@ -190,7 +190,7 @@ test("ten nodes accept a coordinator restored from an old backup, no container r
       close: () => undefined,
     }),
   });
-  const prepared = await restorer.prepare({ dataDir, backup: await unpackBackup(packed.bytes), force: false });
+  const prepared = await restorer.prepare({ dataDir, backup: await unpackBackup([packed.bytes]), force: false });
   expect(prepared.preview.nodes.map(({ tasks }) => tasks)).toEqual(Array.from({ length: NODES }, () => 3));
   await prepared.finish();
   const restored = await startCoordinator(dataDir, cluster);

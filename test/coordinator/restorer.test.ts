@@ -73,7 +73,7 @@ async function backupOf(chain: EpochChain): Promise<UnpackedBackup> {
   const { bytes, revision } = await snapshot();
   await store.close();
   const about = { davitVersion: "1", createdAt: "2026-01-31T00:00:00Z", clusterId: CLUSTER_ID, epoch: 1, revision };
-  return await unpackBackup((await packBackup(about, { "davit.db": bytes, "secret.key": SECRET })).bytes);
+  return await unpackBackup([(await packBackup(about, { "davit.db": bytes, "secret.key": SECRET })).bytes]);
 }
 
 /** Returns an agent that runs a task and has accepted these epochs. */

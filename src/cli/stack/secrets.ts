@@ -4,11 +4,15 @@
 
 import { spawn } from "node:child_process";
 import { type SecretSource, toStackSecret } from "../../compose/spec/secrets.ts";
+import { MAX_SECRET_BYTES } from "../../contract/constants.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { secretValueProblem } from "../../core/model/secret.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 import type { CliContext } from "../context.ts";
 import { decryptCommand } from "./decrypt.ts";
+
+/** A program is stopped after this much output. A value that is only slightly too large gets an error with its size. */
+const MAX_OUTPUT_BYTES = 2 * MAX_SECRET_BYTES;
 
 type Program = { readonly argv: readonly string[]; readonly directory: string; readonly stdin?: string };
 
@@ -71,7 +75,16 @@ function runProgram(
     // The write fails if the program exits early. Its exit code reports that failure.
     child.stdin?.on("error", () => undefined).end(stdin);
     const chunks: Buffer[] = [];
-    child.stdout?.on("data", (chunk: Buffer) => void chunks.push(chunk));
+    let outputBytes = 0;
+    child.stdout?.on("data", (chunk: Buffer) => {
+      outputBytes += chunk.length;
+      if (outputBytes <= MAX_OUTPUT_BYTES) return void chunks.push(chunk);
+      // Closing the pipe also ends the programs that a shell has started.
+      child.stdout?.destroy();
+      child.kill("SIGKILL");
+      const reason = `${program} was stopped after ${MAX_OUTPUT_BYTES / 1024} KB of output, and a secret must be smaller than ${MAX_SECRET_BYTES / 1024} KB`;
+      reject(secretReadError(source, reason, "check the program's output"));
+    });
     child.on("error", (error) => {
       const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
       const reason = isMissing

@@ -4,36 +4,75 @@
 import { createHash } from "node:crypto";
 import { closeSync, existsSync, fsyncSync, linkSync, openSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
+import { Readable } from "node:stream";
 import { type BackupManifest, checkBackup, MANIFEST_NAME } from "../../core/model/backup.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { type Bytes, decompressed, limited } from "../../images/streams.ts";
+import { tarEntries } from "../../images/tar-entries.ts";
 import type { UnpackedBackup } from "../../ports/restorer.ts";
+import { formatBytes } from "../render/units.ts";
 
 /** Error codes of file systems that do not support hard links. */
 const NO_HARD_LINK_ERRORS: readonly unknown[] = ["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EMLINK"];
 
-/** Verifies a backup and every file in it, and returns its manifest. Throws `invalid_input` if it is incomplete. */
+/** A backup is unpacked in memory. The database of a large cluster has a few hundred MiB. */
+const DEFAULT_MAX_BACKUP_BYTES = 1024 ** 3;
+/** A backup has three files. */
+const MAX_ENTRIES = 100;
+
+/**
+ * Verifies a backup that the coordinator has just sent, and returns its manifest. Throws `invalid_input` if it is
+ * incomplete. It has no size limit, because every cluster must be able to make a backup.
+ */
 export async function readBackup(bytes: Uint8Array): Promise<BackupManifest> {
-  return (await unpackBackup(bytes)).manifest;
+  return (await unpackBackup([bytes], Infinity)).manifest;
 }
 
-/** Unpacks a backup in memory. Throws like `readBackup`. */
-export async function unpackBackup(bytes: Uint8Array): Promise<UnpackedBackup> {
-  const files = await new Bun.Archive(bytes).files().catch((cause: unknown) => {
+/** Unpacks a backup in memory. Throws like `readBackup`, or `too_large` before it reads more than `maxBytes`. */
+export async function unpackBackup(
+  archive: Bytes | Iterable<Uint8Array>,
+  maxBytes: number = DEFAULT_MAX_BACKUP_BYTES,
+): Promise<UnpackedBackup> {
+  const files = await readFiles(Readable.from(archive), maxBytes).catch((cause: unknown) => {
+    if (cause instanceof DavitError) throw cause;
     throw new DavitError(
       "invalid_input",
       `cannot read the backup: the archive is incomplete or damaged: ${reasonOf(cause)}`,
       { cause },
     );
   });
-  const contents = new Map(
-    await Promise.all([...files].map(async ([name, file]) => [name, await file.bytes()] as const)),
-  );
-  const checksums = [...contents].map(([name, content]) => {
+  const checksums = [...files].map(([name, content]) => {
     const sha256 = createHash("sha256").update(content).digest("hex");
     return [name, { sizeBytes: content.length, sha256 }] as const;
   });
-  const manifest = checkBackup(await files.get(MANIFEST_NAME)?.text(), Object.fromEntries(checksums));
-  return { manifest, files: contents };
+  const manifest = checkBackup(files.get(MANIFEST_NAME)?.toString(), Object.fromEntries(checksums));
+  return { manifest, files };
+}
+
+async function readFiles(archive: Bytes, maxBytes: number): Promise<ReadonlyMap<string, Buffer>> {
+  const tooLarge = (): DavitError =>
+    new DavitError("too_large", `cannot read the backup: it unpacks to more than ${formatBytes(maxBytes)}`, {
+      hint: "if this is the right file and the machine has enough memory, raise the limit: davit restore --max-size SIZE",
+    });
+  const files = new Map<string, Buffer>();
+  let [count, totalBytes] = [0, 0];
+  for await (const entry of tarEntries(limited(decompressed(archive), maxBytes, tooLarge))) {
+    if (++count > MAX_ENTRIES)
+      throw new DavitError("invalid_input", `cannot read the backup: it has more than ${MAX_ENTRIES} files`, {
+        hint: "name a file that davit backup wrote",
+      });
+    totalBytes += entry.sizeBytes;
+    if (totalBytes > maxBytes) throw tooLarge();
+    if (!entry.isFile) continue;
+    const content = Buffer.alloc(entry.sizeBytes);
+    let offset = 0;
+    for await (const chunk of entry.content) {
+      content.set(chunk, offset);
+      offset += chunk.length;
+    }
+    files.set(entry.name, content);
+  }
+  return files;
 }
 
 /**

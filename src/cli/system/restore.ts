@@ -1,7 +1,7 @@
 // Defines `davit restore`, which restores the coordinator from a backup, on the same or another machine. It lists the
 // running tasks that are not in the backup, and asks once for confirmation.
 
-import { readFileSync } from "node:fs";
+import { createReadStream } from "node:fs";
 import { homedir } from "node:os";
 import { join, resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
@@ -22,10 +22,12 @@ import {
   writeFileIfChanged,
 } from "./service.ts";
 import { OPTIONS_FILE, renderOptions, restoredOptions, UNIT_NAME, flagsToArgs } from "./unit.ts";
+import { parseBytes } from "../../compose/spec/values.ts";
 
 type Flags = {
   readonly from?: string;
   readonly dataDir?: string;
+  readonly maxSize?: number;
   readonly force: boolean;
   readonly yes: boolean;
   readonly dismiss: boolean;
@@ -74,6 +76,13 @@ export const restore = buildCommand<Flags, [string?], CliContext>({
         brief: "data directory (default: the service's directory, or else the default of davit up)",
         placeholder: "DIR",
       },
+      maxSize: {
+        kind: "parsed",
+        parse: parseSize,
+        optional: true,
+        brief: "refuse a backup that unpacks to more than this (default: 1GB)",
+        placeholder: "SIZE",
+      },
       force: {
         kind: "boolean",
         brief: "replace newer data, and take over the nodes from a running coordinator",
@@ -96,8 +105,8 @@ async function runRestore(this: CliContext, flags: Flags, file?: string): Promis
   if (flags.dismiss) return await dismissWarnings(this, flags, file);
   if (file !== undefined && flags.from !== undefined)
     throw new DavitError("invalid_input", "name either a file or --from, not both");
-  const archive = flags.from === undefined ? await readInput(this, file) : await readBackupFromNode(this, flags.from);
-  const backup = archive === undefined ? undefined : await unpackBackup(archive);
+  const archive = flags.from === undefined ? readInput(this, file) : [await readBackupFromNode(this, flags.from)];
+  const backup = archive === undefined ? undefined : await unpackBackup(archive, flags.maxSize);
   // `service` is the coordinator's systemd service, if one is installed.
   const service = flags.dataDir === undefined ? findService() : undefined;
   const dataDir = service?.dataDir ?? resolve(this.cwd, flags.dataDir ?? defaultDataDir(this));
@@ -228,20 +237,30 @@ async function readBackupFromNode(context: CliContext, node: string): Promise<Ui
   }
 }
 
-async function readInput(context: CliContext, file: string | undefined): Promise<Uint8Array | undefined> {
+function readInput(context: CliContext, file: string | undefined): AsyncIterable<Uint8Array> | undefined {
   if (file === undefined) return undefined;
   if (file === "-") {
     if (context.pipeIn === undefined)
       throw new DavitError("invalid_input", "cannot read the backup: standard input is a terminal", {
         hint: "name a file, or redirect the input",
       });
-    return Buffer.concat(await Array.fromAsync(context.pipeIn()));
+    return context.pipeIn();
   }
+  return readFile(context, file);
+}
+
+async function* readFile(context: CliContext, file: string): AsyncGenerator<Uint8Array> {
   try {
-    return readFileSync(resolve(context.cwd, file));
+    yield* createReadStream(resolve(context.cwd, file));
   } catch (cause) {
     throw new DavitError("invalid_input", `cannot read ${file}: ${reasonOf(cause)}`, { cause });
   }
+}
+
+function parseSize(text: string): number {
+  const bytes = parseBytes(text);
+  if (bytes === undefined) throw new DavitError("invalid_input", `'${text}' is not a size: write 500MB or 2GB`);
+  return bytes;
 }
 
 /** Returns the same default data directory as `davit up`. */

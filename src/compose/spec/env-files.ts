@@ -80,7 +80,10 @@ function readValuesFile(
     reader.problem(item.at, keyPath, `'${file}' ${decoded.fault}${hint}`);
     return {};
   }
-  envChars.left -= decoded.text.length;
+  const parsed = parse(decoded.text);
+  // Variables can make the values much longer than the file.
+  const valueChars = Object.values(parsed.values).reduce((sum, value) => sum + value.length, 0);
+  envChars.left -= Math.max(decoded.text.length, valueChars);
   if (envChars.left < 0) {
     reader.problem(
       item.at,
@@ -89,7 +92,6 @@ function readValuesFile(
     );
     return {};
   }
-  const parsed = parse(decoded.text);
   for (const { line, message } of parsed.problems) reader.problem({ file, line, column: 1 }, keyPath, message);
   for (const { line, message } of parsed.warnings) reader.warning({ file, line, column: 1 }, keyPath, message);
   return parsed.values;

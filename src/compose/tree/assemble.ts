@@ -20,7 +20,7 @@ import {
   withoutEntry,
   nonNull,
 } from "./node.ts";
-import { MAX_NODES, parseFile } from "./parse.ts";
+import { MAX_NODES, MAX_TEXT_CHARS, parseFile } from "./parse.ts";
 import { absolutePath, isRemote, rebaseFile } from "./paths.ts";
 
 /** The maximum number of files per stack. */
@@ -292,15 +292,27 @@ export class Assembler {
    */
   #checkSize(root: MapNode): void {
     let remaining = MAX_STACK_NODES;
+    let textChars = 0;
     const count = (node: ComposeNode): void => {
       remaining -= 1;
       if (remaining < 0) return;
       if (node.kind === "list") node.items.forEach(count);
-      if (node.kind === "map") for (const entry of node.entries.values()) count(entry.node);
+      if (node.kind === "scalar") textChars += node.text.length;
+      if (node.kind !== "map") return;
+      for (const [key, entry] of node.entries) {
+        textChars += key.length;
+        count(entry.node);
+      }
     };
     count(root);
     if (remaining < 0)
       this.#report(root.at, "", `the stack grows to more than ${MAX_STACK_NODES} values after its files are merged`);
+    else if (textChars > MAX_TEXT_CHARS)
+      this.#report(
+        root.at,
+        "",
+        `the stack grows to more than ${MAX_TEXT_CHARS / 1_048_576} MiB after its files are merged`,
+      );
   }
 
   #report(at: SourceLocation, path: string, message: string): undefined {

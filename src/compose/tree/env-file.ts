@@ -1,7 +1,7 @@
 // Parses .env files: NAME=value or NAME: value lines, comments, quotes, `export`, and variables in values. It follows
 // the rules of Docker Compose, so that existing files keep their meaning. Pure.
 
-import { type Environment, interpolateText } from "./interpolate.ts";
+import { type Environment, interpolateText, SizeBudget } from "./interpolate.ts";
 
 type LineMessage = { readonly line: number; readonly message: string };
 
@@ -42,6 +42,7 @@ class EnvReader implements EnvFile {
    * time.
    */
   readonly #scope: Record<string, string>;
+  readonly #growth = new SizeBudget();
   #offset = 0;
   /**
    * The offset and line number from the last call of `#lineOf`. The next call continues from here, so that no line is
@@ -106,6 +107,7 @@ class EnvReader implements EnvFile {
   #setInterpolated(start: number, name: string, value: string): void {
     try {
       const { text, missing } = interpolateText(value, this.#scope);
+      this.#growth.consume(text);
       this.#set(name, text);
       for (const variable of new Set(missing))
         this.warnings.push({

@@ -1,7 +1,8 @@
-// Parses YAML into a tree with source locations. It limits file size, nesting depth and the node count after alias
-// expansion, so that hostile input gives a problem instead of a crash. Pure.
+// Parses YAML into a tree with source locations. It limits file size, nesting depth, and the node count and text size
+// after alias expansion, so that hostile input gives a problem instead of a crash. Pure.
 
 import { isAlias, isMap, isScalar, isSeq, LineCounter, type Node, parseAllDocuments, type Pair } from "yaml";
+import { MAX_BODY_BYTES } from "../../core/protocol/limits.ts";
 import type { ComposeNode, MapEntry, MergeTag, SourceLocation, Problem, ScalarNode } from "./node.ts";
 import { findUnicodeSpaces } from "./unicode-spaces.ts";
 
@@ -13,6 +14,8 @@ export const MAX_FILE_BYTES = 2 * 1024 * 1024;
  */
 export const MAX_NODES = 200_000;
 const MAX_DEPTH = 64;
+/** The maximum length of all keys and values after aliases are expanded. No larger stack fits into a request. */
+export const MAX_TEXT_CHARS = MAX_BODY_BYTES;
 
 export type ParsedFile = {
   readonly root: ComposeNode | undefined;
@@ -84,6 +87,7 @@ class TreeReader {
   readonly #problems: Problem[];
   readonly #anchors = new Map<string, Node>();
   readonly #ancestors = new Set<Node>();
+  #textChars = 0;
   count = 0;
   isLimitExceeded = false;
 
@@ -96,7 +100,10 @@ class TreeReader {
     const at = this.#locationOf(node?.range?.[0]);
     if (node === null) return { kind: "scalar", at, value: null, text: "" };
     this.count += 1;
-    if (this.count > MAX_NODES || depth > MAX_DEPTH) return this.#stopAtLimit(at);
+    if (this.count > MAX_NODES || depth > MAX_DEPTH)
+      return this.#stopAtLimit(at, `${MAX_NODES} values, or nests deeper than ${MAX_DEPTH},`);
+    if (isScalar(node)) this.#textChars += node.source?.length ?? 0;
+    if (this.#textChars > MAX_TEXT_CHARS) return this.#stopAtLimit(at, `${MAX_TEXT_CHARS / 1_048_576} MiB`);
     if (isAlias(node)) return this.#readAlias(node.source, at, depth);
     const { anchor } = node as { anchor?: string };
     if (anchor !== undefined) this.#anchors.set(anchor, node);
@@ -148,6 +155,7 @@ class TreeReader {
           ? pair.key.value
           : (pair.key.source ?? String(pair.key.value))
         : undefined;
+      this.#textChars += key?.length ?? 0;
       if (key === undefined) {
         this.#report(keyAt, "a key must be a plain string");
       } else if (key === "<<") {
@@ -186,12 +194,8 @@ class TreeReader {
     return { kind: "scalar", at, value: null, text: "" };
   }
 
-  #stopAtLimit(at: SourceLocation): ComposeNode {
-    if (!this.isLimitExceeded)
-      this.#report(
-        at,
-        `the file grows to more than ${MAX_NODES} values, or nests deeper than ${MAX_DEPTH}, after its aliases are resolved`,
-      );
+  #stopAtLimit(at: SourceLocation, limit: string): ComposeNode {
+    if (!this.isLimitExceeded) this.#report(at, `the file grows to more than ${limit} after its aliases are resolved`);
     this.isLimitExceeded = true;
     return { kind: "scalar", at, value: null, text: "" };
   }

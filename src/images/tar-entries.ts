@@ -1,0 +1,31 @@
+// Reads the entries of a tar archive one at a time, without holding their contents in memory.
+
+import { Readable } from "node:stream";
+import { extract } from "tar-stream";
+import type { Bytes } from "./streams.ts";
+
+export type TarEntry = {
+  readonly name: string;
+  readonly isFile: boolean;
+  readonly sizeBytes: number;
+  /** The content of a file must be read to its end before the next entry comes. */
+  readonly content: Bytes;
+};
+
+export async function* tarEntries(bytes: Bytes): AsyncGenerator<TarEntry> {
+  const entries = extract();
+  const source = Readable.from(bytes, { objectMode: false });
+  source.on("error", (error) => entries.destroy(error));
+  source.on("data", (chunk: Uint8Array) => entries.write(chunk) || source.pause());
+  source.on("end", () => entries.end(undefined));
+  entries.on("drain", () => source.resume());
+  try {
+    for await (const entry of entries) {
+      const { name, type, size: sizeBytes = 0 } = entry.header;
+      if (type !== "file") entry.resume();
+      yield { name, isFile: type === "file", sizeBytes, content: entry as Bytes };
+    }
+  } finally {
+    source.destroy();
+  }
+}
