@@ -3,7 +3,7 @@
 // gets the first free port, and keeps that port as long as the range includes it. If another service or a program on
 // any host uses a port, the error names that owner. Pure.
 
-import { firstFreePort, type HostPortBinding } from "../facts/ports.ts";
+import { firstFreePort, type HostPortBinding, PortClaims } from "../facts/ports.ts";
 import { DavitError } from "../model/errors.ts";
 import { isPublishedBy, type PublishedPort, singlePort } from "../model/published-port.ts";
 import { DEFAULT_MESH_PORT, type Listener } from "../model/records.ts";
@@ -25,29 +25,32 @@ export function assignPublishedPorts(
   specs: readonly ServiceSpec[],
 ): ReadonlyMap<string, readonly PublishedPort[]> {
   const services = [...state.service.values()];
-  const usedPorts: UsedPort[] = [...otherStacksPorts(state, stack), ...stackHostPorts(specs)];
-  const listeners = hostListenerPorts(state);
+  const usedPorts = new PortClaims([...otherStacksPorts(state, stack), ...stackHostPorts(specs)]);
+  const listeners = new PortClaims(hostListenerPorts(state));
   const currentPorts = new Map(services.map((service) => [service.name, service.ports ?? []]));
   const assignedPorts = new Map<string, PublishedPort[]>();
   // Assign single ports first, so that a range cannot take a port that another service of the stack requires.
   for (const isSinglePortPass of [true, false]) {
     for (const { name, template } of specs) {
+      const currentByTarget = Map.groupBy(currentPorts.get(name) ?? [], ({ target }) => target);
+      const assigned = assignedPorts.get(name) ?? [];
       for (const spec of template.ports) {
         if (spec.mode !== "ingress" || isSingle(spec) !== isSinglePortPass) continue;
-        const currentNumbers = (currentPorts.get(name) ?? [])
+        const currentNumbers = (currentByTarget.get(spec.target) ?? [])
           .filter((port) => isPublishedBy(port, spec))
           .map((port) => port.published);
         // A service keeps its current port even if a program listens on it, because connections are already routed to
         // the service.
-        const unavailablePorts = [
-          ...usedPorts,
-          ...listeners.filter(({ published }) => !currentNumbers.includes(published)),
-        ];
-        const port = firstFreePort(spec, unavailablePorts, currentNumbers);
+        const ownersOf = (port: HostPortBinding): readonly UsedPort[] => {
+          const owners = usedPorts.ownersOf(port);
+          return owners.length > 0 || currentNumbers.includes(port.published) ? owners : listeners.ownersOf(port);
+        };
+        const port = firstFreePort(spec, { ownersOf }, currentNumbers);
         if ("owners" in port) throw portConflictError(name, spec, port.owners);
-        usedPorts.push({ ...port, usage: `also published by ${name}` });
-        assignedPorts.set(name, [...(assignedPorts.get(name) ?? []), port]);
+        usedPorts.add({ ...port, usage: `also published by ${name}` });
+        assigned.push(port);
       }
+      if (assigned.length > 0) assignedPorts.set(name, assigned);
     }
   }
   return assignedPorts;

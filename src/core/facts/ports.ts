@@ -34,27 +34,43 @@ function bindingsConflict(a: HostPortBinding, b: HostPortBinding): boolean {
   return isAnyAddress(a.hostIp) || isAnyAddress(b.hostIp) || a.hostIp === b.hostIp;
 }
 
+/** Indexes used ports by number, so that a lookup takes no longer when thousands of ports are in use. */
+export class PortClaims<Claim extends HostPortBinding> {
+  readonly #byNumber = new Map<number, Claim[]>();
+
+  constructor(claims: Iterable<Claim> = []) {
+    for (const claim of claims) this.add(claim);
+  }
+
+  add(claim: Claim): void {
+    const claims = this.#byNumber.get(claim.published);
+    if (claims === undefined) this.#byNumber.set(claim.published, [claim]);
+    else claims.push(claim);
+  }
+
+  /** Returns the claims that conflict with the requested port, in the order in which they were added. */
+  ownersOf(requested: HostPortBinding): readonly Claim[] {
+    return this.#byNumber.get(requested.published)?.filter((claim) => bindingsConflict(claim, requested)) ?? [];
+  }
+}
+
 /**
  * Returns the first free port in the specification's range, trying `preferred` ports first. If none is free, returns
- * all claims on the last port of the range, in their original order.
+ * all claims on the last port of the range.
  */
 export function firstFreePort<Claim extends HostPortBinding>(
   spec: PortSpec,
-  claims: Iterable<Claim>,
+  claims: Pick<PortClaims<Claim>, "ownersOf">,
   preferred: readonly number[] = [],
 ): PublishedPort | { readonly owners: readonly Claim[] } {
   const { target, protocol, hostIp } = spec;
   const { from, to } = spec.published;
-  const portAt = (published: number): PublishedPort => ({
-    published,
-    target,
-    protocol,
-    ...(hostIp === undefined ? {} : { hostIp }),
-  });
-  const claimsInRange = [...claims].filter(({ published }) => published >= from && published <= to);
-  const isFree = (published: number): boolean => portOwner(portAt(published), claimsInRange) === undefined;
+  const address = hostIp === undefined ? {} : { hostIp };
+  const portAt = (published: number): PublishedPort => ({ published, target, protocol, ...address });
+  const ownersAt = (published: number): readonly Claim[] => claims.ownersOf(portAt(published));
+  const isFree = (published: number): boolean => ownersAt(published).length === 0;
   const freePreferred = preferred.find(isFree);
   if (freePreferred !== undefined) return portAt(freePreferred);
   for (let published = from; published <= to; published++) if (isFree(published)) return portAt(published);
-  return { owners: claimsInRange.filter((claim) => portOwner(portAt(to), [claim]) !== undefined) };
+  return { owners: ownersAt(to) };
 }

@@ -31,9 +31,10 @@ export function publishedPortsOf(
   specs: readonly PortSpec[],
   allocated: readonly PublishedPort[],
 ): readonly PublishedPort[] {
+  const byTarget = Map.groupBy(allocated, ({ target }) => target);
   return specs
     .filter(({ mode }) => mode === "ingress")
-    .flatMap((spec) => allocated.find((port) => isPublishedBy(port, spec)) ?? singlePort(spec));
+    .flatMap((spec) => byTarget.get(spec.target)?.find((port) => isPublishedBy(port, spec)) ?? singlePort(spec));
 }
 
 /** Returns the port of a specification that names exactly one published port, or nothing for a range. */

@@ -2,7 +2,7 @@
 // addresses of a node's subnet are assigned in rotation, so that each is reused as late as possible. Pure.
 
 import { nodesBehind } from "../facts/nodes.ts";
-import { firstFreePort, type HostPortBinding } from "../facts/ports.ts";
+import { firstFreePort, type HostPortBinding, PortClaims } from "../facts/ports.ts";
 import type { NodeId, ServiceId, TaskId } from "../model/ids.ts";
 import type { GenericResourceIds, HostPort, Listener, Node, NodeStatus, Volume } from "../model/records.ts";
 import type { PortSpec, ResourceAmounts } from "../model/service-spec.ts";
@@ -178,33 +178,27 @@ export function hostPortsFor(
   serviceId: ServiceId,
 ): readonly HostPort[] | { readonly takenPort: PortSpec; readonly owner: string } {
   const chosenPorts: HostPort[] = [];
+  let claims: PortClaims<Claim> | undefined;
   for (const spec of specs) {
     if (spec.mode !== "host") continue;
-    const port = firstFreePort(spec, claimsOn(state, usage, serviceId, chosenPorts));
+    claims ??= new PortClaims(claimsOn(state, usage, serviceId));
+    const port = firstFreePort(spec, claims);
     if ("owners" in port) return { takenPort: spec, owner: port.owners[0]?.owner ?? "" };
     chosenPorts.push(port);
+    claims.add({ ...port, owner: "the task itself" });
   }
   return chosenPorts;
 }
 
 type Claim = HostPortBinding & { readonly owner: string };
 
-/**
- * Yields the claims on a node's ports that can block a task of the service, with the most useful reason first.
- * `taskPorts` are the ports already chosen for this task.
- */
-function* claimsOn(
-  state: State,
-  usage: NodeUsage,
-  serviceId: ServiceId,
-  taskPorts: readonly HostPort[],
-): Iterable<Claim> {
+/** Yields the claims on a node's ports that can block a task of the service, with the most useful reason first. */
+function* claimsOn(state: State, usage: NodeUsage, serviceId: ServiceId): Iterable<Claim> {
   // A published port is claimed on every node, because each node forwards its connections to the service.
   for (const { name, ports = [] } of state.service.values())
     for (const port of ports) yield { ...port, owner: `${name}, on every node` };
   for (const allocation of usage.ports)
     yield { ...allocation.port, owner: holderName(state, allocation.serviceId, serviceId) };
-  for (const port of taskPorts) yield { ...port, owner: "the task itself" };
   for (const port of listeningPorts(usage.status)) yield { ...port, owner: "something outside davit" };
 }
 

@@ -2,7 +2,7 @@
 
 import { assert as check, constantFrom, integer, property, record, array } from "fast-check";
 import { describe, expect, test } from "vitest";
-import { firstFreePort, type HostPortBinding, portOwner } from "../../../src/core/facts/ports.ts";
+import { firstFreePort, type HostPortBinding, PortClaims, portOwner } from "../../../src/core/facts/ports.ts";
 import type { PortSpec } from "../../../src/core/model/service-spec.ts";
 
 function place(hostIp?: string, published = 80, protocol: "tcp" | "udp" = "tcp"): HostPortBinding {
@@ -44,8 +44,8 @@ describe("host ports", () => {
       { ...place("10.0.0.7"), by: "web" },
       { ...place(), by: "nginx" },
     ];
-    expect(firstFreePort(spec(80, 80), claims)).toEqual({ owners: claims });
-    expect(firstFreePort(spec(80, 80, "10.0.0.8"), claims)).toEqual({ owners: [claims[1]] });
+    expect(firstFreePort(spec(80, 80), new PortClaims(claims))).toEqual({ owners: claims });
+    expect(firstFreePort(spec(80, 80, "10.0.0.8"), new PortClaims(claims))).toEqual({ owners: [claims[1]] });
   });
 });
 
@@ -57,7 +57,7 @@ test("from a port range, the preferred port is chosen if it is free, and otherwi
       const claims = raw.map((one) => place(one.hostIp, one.published, one.protocol));
       const free = [2, 3, 4, 5, 6, 7].filter((port) => portOwner(place(hostIp, port), claims) === undefined);
       const expected = preferred.find((port) => free.includes(port)) ?? free[0];
-      const found = firstFreePort(spec(2, 7, hostIp), claims, preferred);
+      const found = firstFreePort(spec(2, 7, hostIp), new PortClaims(claims), preferred);
       expect("owners" in found ? undefined : found.published).toBe(expected);
     }),
   );

@@ -2,7 +2,7 @@
 // port conflicts, and features that davit does not support yet. All errors are reported at once, each with its service.
 // Pure.
 
-import { portOwner } from "../../facts/ports.ts";
+import { type HostPortBinding, PortClaims } from "../../facts/ports.ts";
 import { MAX_TASK_LEASE_MS, MAX_REPLACE_AFTER_MS, MIN_TASK_LEASE_MS } from "../../facts/tasks.ts";
 import { FENCING_TOKEN_VARIABLE } from "../../model/fencing-token.ts";
 import {
@@ -260,7 +260,8 @@ function validateReplicaCount(where: string, replicas: number): readonly Validat
 
 function validatePorts(where: string, ports: readonly PortSpec[]): readonly ValidationError[] {
   const errors: ValidationError[] = [];
-  ports.forEach((port, index) => {
+  const earlierPorts = new PortClaims<HostPortBinding>();
+  for (const port of ports) {
     const { from, to } = port.published;
     if (![port.target, from, to].every(isPort) || from > to)
       errors.push(
@@ -271,10 +272,11 @@ function validatePorts(where: string, ports: readonly PortSpec[]): readonly Vali
       );
     const problem = hostIpProblem(port.hostIp);
     if (problem !== undefined) errors.push(validationError(where, `port ${from}: ${problem}`));
-    const earlierPorts = ports.slice(0, index).flatMap(singlePort);
-    if (singlePort(port).some((binding) => portOwner(binding, earlierPorts) !== undefined))
-      errors.push({ code: "conflict", where, message: `publishes ${port.protocol} port ${from} twice` });
-  });
+    for (const binding of singlePort(port)) {
+      if (earlierPorts.ownersOf(binding).length === 0) earlierPorts.add(binding);
+      else errors.push({ code: "conflict", where, message: `publishes ${port.protocol} port ${from} twice` });
+    }
+  }
   return errors;
 }
 
@@ -304,8 +306,9 @@ export function definitePortConflict(a: ServiceSpec, b: ServiceSpec): string | u
     spec.template.placement.constraints.length === 0 &&
     spec.template.placement.platforms.length === 0;
   if (!runsOnEveryNode(a) && !runsOnEveryNode(b)) return undefined;
-  const others = b.template.ports.flatMap(singlePort);
-  const port = a.template.ports.flatMap(singlePort).find((candidate) => portOwner(candidate, others) !== undefined);
+  if (a.template.ports.length === 0 || b.template.ports.length === 0) return undefined;
+  const others = new PortClaims(b.template.ports.flatMap(singlePort));
+  const port = a.template.ports.flatMap(singlePort).find((candidate) => others.ownersOf(candidate).length > 0);
   if (port === undefined) return undefined;
   return `${port.protocol} port ${port.published} is published by both ${a.name} and ${b.name}, and one of them runs on every node`;
 }
