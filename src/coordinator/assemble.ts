@@ -8,6 +8,7 @@ import { invariant } from "../core/model/invariant.ts";
 import type { Epoch, EpochChain } from "../core/model/lease.ts";
 import type { Change, IssuerKey } from "../core/model/records.ts";
 import { applyChanges, type State } from "../core/model/world.ts";
+import type { DiskReserve } from "../disk/reserve.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Random } from "../ports/random.ts";
 import type { Signer, Verifier } from "../ports/signer.ts";
@@ -44,9 +45,12 @@ export async function initializeState(input: {
   readonly initialRecords?: (state: State) => Promise<readonly Change[]>;
   /** Called once if the coordinator must exit, for example because the outcome of a commit is unknown. */
   readonly fatal: (error: DavitError) => void;
+  /** Lets the coordinator start, revoke and remove on a full disk. */
+  readonly reserve?: Pick<DiskReserve, "use">;
 }): Promise<InitializedState> {
-  const { store, loaded, clock, random, initialRecords, fatal } = input;
-  const chain = await beginEpoch(store, loaded, random);
+  const { store, loaded, clock, random, initialRecords, fatal, reserve } = input;
+  const begin = (): Promise<EpochChain> => beginEpoch(store, loaded, random);
+  const chain = await (reserve?.use(begin) ?? begin());
   const epoch = chain.at(-1);
   invariant(epoch !== undefined, "the chain contains the new epoch");
   const { state } = loaded;
@@ -60,7 +64,7 @@ export async function initializeState(input: {
     ({ revision } = await store.commit(commit));
     applyChanges(state, changes);
   }
-  const queue = new CommitQueue({ store, clock, epoch: epoch.epoch, state, revision, fatal });
+  const queue = new CommitQueue({ store, clock, epoch: epoch.epoch, state, revision, fatal, reserve });
   return { queue, chain, epoch };
 }
 

@@ -4,10 +4,12 @@
 // disk may differ. Some stored timestamps are used to measure elapsed time. If the wall clock has jumped, the next
 // transaction first shifts them by the size of the jump.
 
+import { type ReserveUse, reserveUseOf, REVOCATION_RESERVE_BYTES } from "../core/facts/reserve-use.ts";
 import { DavitError, DiskFullError, reasonOf } from "../core/model/errors.ts";
 import type { AuditDraft, Change, DavitEvent, EventDraft } from "../core/model/records.ts";
 import { applyChanges, copyState, type MutableState, type State } from "../core/model/world.ts";
 import { clockChanges } from "../core/plan/clock-jumps.ts";
+import type { DiskReserve } from "../disk/reserve.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Precondition, Store } from "../ports/store.ts";
 
@@ -43,6 +45,8 @@ type PendingCommit = {
   readonly mutate: Mutation<unknown>;
   readonly resolve: (outcome: CommitResult<unknown>) => void;
   readonly reject: (error: unknown) => void;
+  /** Set if the mutation gets a transaction of its own. */
+  readonly isAlone?: true;
 };
 type PreparedCommit = PendingCommit & { readonly request: CommitRequest & { readonly result: unknown } };
 
@@ -52,6 +56,7 @@ export class CommitQueue {
   readonly #epoch: number;
   readonly #state: MutableState;
   readonly #fatal: (error: DavitError) => void;
+  readonly #reserve: Pick<DiskReserve, "use"> | undefined;
   readonly #listeners = new Set<CommitListener>();
   #revision: number;
   #pending: PendingCommit[] = [];
@@ -67,6 +72,8 @@ export class CommitQueue {
     readonly revision: number;
     /** Called once if the outcome of a commit is unknown, or if another coordinator has taken over the store. */
     readonly fatal: (error: DavitError) => void;
+    /** Disk space for revocations and removals on a full disk. */
+    readonly reserve?: Pick<DiskReserve, "use"> | undefined;
   }) {
     this.#store = input.store;
     this.#clock = input.clock;
@@ -74,6 +81,7 @@ export class CommitQueue {
     this.#state = input.state;
     this.#revision = input.revision;
     this.#fatal = input.fatal;
+    this.#reserve = input.reserve;
   }
 
   /** The committed state. Its records are immutable; its maps change with each commit. */
@@ -132,7 +140,7 @@ export class CommitQueue {
     // Yield once, so that commits requested in the same tick join this batch.
     await Promise.resolve();
     while (this.#pending.length > 0) {
-      const batch = this.#pending.splice(0, MAX_BATCH_SIZE);
+      const batch = this.#pending.splice(0, this.#pending[0]?.isAlone === true ? 1 : MAX_BATCH_SIZE);
       const prepared = this.#prepare(batch);
       await this.#write(prepared);
     }
@@ -179,14 +187,11 @@ export class CommitQueue {
     }
     try {
       const preconditions = storePreconditions(requests);
-      const committed = await this.#store.commit({
-        epoch: this.#epoch,
-        atMs: this.#clock.nowMs(),
-        changes,
-        preconditions,
-        events,
-        audit,
-      });
+      const commit = { epoch: this.#epoch, atMs: this.#clock.nowMs(), changes, preconditions, events, audit };
+      const write = (): ReturnType<Store["commit"]> => this.#store.commit(commit);
+      const committed = await (this.#reserve === undefined
+        ? write()
+        : this.#withReserve(this.#reserve, prepared, write));
       applyChanges(this.#state, changes);
       this.#revision = committed.revision;
       this.#writeError = undefined;
@@ -197,13 +202,37 @@ export class CommitQueue {
     }
   }
 
+  /** On a full disk, writes a transaction with the reserve if it revokes or removes something and stores nothing new. */
+  #withReserve<Result>(
+    reserve: Pick<DiskReserve, "use">,
+    prepared: readonly PreparedCommit[],
+    write: () => Promise<Result>,
+  ): Promise<Result> {
+    const uses = new Set(prepared.map((entry) => this.#reserveUseOf(entry)));
+    if (uses.has("forbidden")) return write();
+    if (uses.has("revocation") && prepared.length === 1) return reserve.use(write);
+    return uses.has("removal") ? reserve.use(write, REVOCATION_RESERVE_BYTES) : write();
+  }
+
+  #reserveUseOf({ request }: PreparedCommit): ReserveUse {
+    return reserveUseOf(this.#state, request);
+  }
+
+  /** A user's revocation or removal must not fail because others in its transaction did not fit on the disk. */
+  #deservesOwnTry(entry: PreparedCommit): boolean {
+    const isFromUser = (entry.request.audit ?? []).length > 0;
+    return this.#reserve !== undefined && isFromUser && !entry.isAlone && this.#reserveUseOf(entry) !== "forbidden";
+  }
+
   #fail(prepared: readonly PreparedCommit[], error: unknown): void {
     const davitError =
       error instanceof DavitError
         ? error
         : new DavitError("storage_failed", `cannot save the change: ${reasonOf(error)}`, { cause: error });
     if (davitError instanceof DiskFullError) this.#writeError = davitError.message;
-    for (const entry of prepared) entry.reject(davitError);
+    const retried = davitError instanceof DiskFullError ? prepared.filter((entry) => this.#deservesOwnTry(entry)) : [];
+    this.#pending.unshift(...retried.map((entry) => ({ ...entry, isAlone: true as const })));
+    for (const entry of prepared) if (!retried.includes(entry)) entry.reject(davitError);
     // The store rejected the commit before writing anything, so the state is unchanged.
     if (davitError.code === "out_of_sequence" || davitError instanceof DiskFullError) return;
     this.#closedError = davitError;

@@ -47,6 +47,8 @@ import type { MemberHost } from "./pair/hosts/member-host.ts";
 import { type HostNetwork } from "./pair/hosts/network.ts";
 import { createStandbyOperations, type StandbyOperationsInput } from "./pair/hosts/operations.ts";
 import type { Member } from "./pair/member.ts";
+import { RESERVE_BYTES } from "../core/facts/reserve-use.ts";
+import { DiskReserve } from "../disk/reserve.ts";
 
 export type Adapters = {
   readonly clock: Clock;
@@ -78,6 +80,7 @@ export async function loadState(
     loaded,
     ...adapters,
     initialRecords: createInitialRecords,
+    reserve: reserveOf(options),
     fatal,
   });
   finalizeSecretKey(dataDir);
@@ -229,6 +232,7 @@ function createMonitoring(input: AssembleInput, context: ControllerContext, back
     hostName: hostname(),
     dataDir: options.dataDir,
     measureDisk: input.measureDisk,
+    reserve: reserveOf(options),
     queue,
   });
   const problems = (): readonly ClusterProblem[] => findProblems(clusterViews({ backend: backendOf() }), clock.nowMs());
@@ -260,4 +264,8 @@ function createStandby(
     secretKey,
     options: options.rawOptions,
   });
+}
+
+function reserveOf({ dataDir }: UpOptions): DiskReserve {
+  return new DiskReserve(`${dataDir}/reserve`, RESERVE_BYTES);
 }

@@ -1,10 +1,12 @@
 // Watches the coordinator's own storage for `davit status` and the metrics. It measures the free space of the data
 // directory. After a write has failed because the disk was full, it keeps testing whether the store can be written
-// again, because an idle cluster may have nothing else to write.
+// again, because an idle cluster may have nothing else to write. While there is room, it refills the disk reserve.
 
+import { RESERVE_BYTES } from "../core/facts/reserve-use.ts";
 import { DiskFullError } from "../core/model/errors.ts";
 import type { StorageStatus } from "../core/problems/coordinator.ts";
 import type { DiskSpace } from "../core/problems/disks.ts";
+import type { DiskReserve } from "../disk/reserve.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "./controllers/controller.ts";
 
 const STORAGE_CHECK_INTERVAL_MS = 10_000;
@@ -15,6 +17,7 @@ type StorageControllerInput = {
   readonly hostName: string;
   readonly dataDir: string;
   readonly measureDisk: (path: string) => Promise<DiskSpace>;
+  readonly reserve?: Pick<DiskReserve, "fill">;
   readonly queue: { readonly writeError: string | undefined };
 };
 
@@ -36,10 +39,11 @@ export class StorageController extends Controller {
   }
 
   protected override async reconcile(): Promise<NextRunMs> {
-    const { measureDisk, dataDir } = this.#input;
+    const { measureDisk, dataDir, reserve } = this.#input;
     this.#disk = await measureDisk(dataDir);
     const hasFailed = this.storageStatus().writeError !== undefined;
     if (hasFailed && this.#disk.freeBytes >= MIN_RECOVERED_BYTES) await this.#testWrite();
+    if (this.#disk.freeBytes >= RESERVE_BYTES + MIN_RECOVERED_BYTES) await reserve?.fill();
     return STORAGE_CHECK_INTERVAL_MS;
   }
 

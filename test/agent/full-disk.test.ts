@@ -4,7 +4,7 @@ import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { expect, onTestFinished, test } from "vitest";
 import { startDiskRecovery } from "../../workers/agent/host/disk-recovery.ts";
-import { DiskReserve } from "../../workers/agent/state/disk-reserve.ts";
+import { DiskReserve } from "../../src/disk/reserve.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { silentLog } from "../fakes/silent-log.ts";
 

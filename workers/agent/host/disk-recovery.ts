@@ -6,7 +6,7 @@ import type { Clock } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import { Loop } from "../../../src/ports/loop.ts";
 import { type HostCommand, mustRun } from "../network/run-command.ts";
-import type { DiskReserve } from "../state/disk-reserve.ts";
+import type { DiskReserve } from "../../../src/disk/reserve.ts";
 import type { HostResources } from "./resource-pressure.ts";
 
 const CHECK_INTERVAL_MS = 10_000;

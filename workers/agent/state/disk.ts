@@ -5,7 +5,7 @@ import { renameSync, writeFileSync } from "node:fs";
 import { mkdir, open, opendir, readdir, readFile, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { FolderEntry } from "../../../src/core/model/folder-contents.ts";
-import { DiskReserve } from "./disk-reserve.ts";
+import { DiskReserve } from "../../../src/disk/reserve.ts";
 import { type FileOwnership, writeFolder } from "./write-folder.ts";
 
 export interface AgentDisk {

@@ -1,0 +1,50 @@
+// Decides which commits may use the disk space that the coordinator reserves: those that revoke a token, remove
+// something, or complete a removal. Nothing that stores new data may use it. Pure.
+
+import type { AuditDraft, Change, RecordKind } from "../model/records.ts";
+import type { State } from "../model/world.ts";
+
+/** Enough to remove a stack with thousands of tasks. */
+export const RESERVE_BYTES = 16 * 1024 * 1024;
+/** The part of the reserve that only revocations may use, so that no deployer can use it up. */
+export const REVOCATION_RESERVE_BYTES = 2 * 1024 * 1024;
+
+/** Only a user's request has an audit entry. */
+type Request = { readonly changes: readonly Change[]; readonly audit?: readonly AuditDraft[] };
+
+/** `forbidden` is a user's request that must not be written with the reserve, even beside a removal. */
+export type ReserveUse = "revocation" | "removal" | "indifferent" | "forbidden";
+
+const REMOVABLE_KINDS: ReadonlySet<RecordKind> = new Set(["service", "volume", "network", "secret", "image"] as const);
+const LARGE_KINDS: ReadonlySet<RecordKind> = new Set([
+  "serviceVersion",
+  "volume",
+  "network",
+  "secret",
+  "secretValue",
+  "configFile",
+] as const);
+
+export function reserveUseOf(state: State, { changes, audit = [] }: Request): ReserveUse {
+  if (audit.length === 0) return changes.some((change) => continuesRemoval(state, change)) ? "removal" : "indifferent";
+  if (changes.some(({ op, kind }) => op === "put" && LARGE_KINDS.has(kind))) return "forbidden";
+  if (changes.some(revokesToken)) return "revocation";
+  return changes.some(removes) ? "removal" : "forbidden";
+}
+
+function revokesToken(change: Change): boolean {
+  return change.op === "put" && change.kind === "userToken" && change.record.revokedAtMs !== undefined;
+}
+
+function removes({ op, kind }: Change): boolean {
+  return op === "delete" && REMOVABLE_KINDS.has(kind);
+}
+
+/** A removed service's containers stop only after the planner's steps and the agents' reports have been saved. */
+function continuesRemoval(state: State, change: Change): boolean {
+  if (removes(change) || change.kind === "volumeDeletion") return true;
+  const id = change.op === "put" ? change.record.id : change.id;
+  const isAboutTask = change.kind === "task" || change.kind === "taskStatus";
+  const record = isAboutTask ? state.task.get(id) : change.kind === "serviceVersion" && state.serviceVersion.get(id);
+  return record !== undefined && record !== false && !state.service.has(record.serviceId);
+}
