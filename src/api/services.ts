@@ -31,7 +31,7 @@ import type {
 import { publishedPortsOf } from "../core/model/published-port.ts";
 import type { Service, ServiceVersion, Task } from "../core/model/records.ts";
 import { desiredReplicas } from "../core/model/scale.ts";
-import { isJobMode, type ServiceSpec } from "../core/model/service-spec.ts";
+import { isJobMode } from "../core/model/service-spec.ts";
 import type { State, World } from "../core/model/world.ts";
 import { ClusterUsage } from "../core/place/cluster-usage.ts";
 import { meetsConstraint, runsPlatform } from "../core/place/constraint.ts";
@@ -40,7 +40,7 @@ import { buildServiceSection } from "../core/routes/service-routes.ts";
 import { isAllowed } from "../auth/roles.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { Actor } from "./context.ts";
-import { redactSpec } from "./redact.ts";
+import { redactService } from "./redact.ts";
 import { explainView } from "./explain.ts";
 import { withImageDigests } from "./image-digests.ts";
 import { logStream } from "./logs/log-stream.ts";
@@ -77,10 +77,10 @@ function readHandlers(deps: ApiDependencies) {
     "GET /v1/services": ({ query }) => serviceViews(backend.world(), backend.nowMs(), query.stack),
     "GET /v1/services/{ref}": ({ params, actor }) => {
       const service = findService(deps, params.ref);
-      const filterSpec = isAllowed(actor.scopes, "api:deploy", service.stack)
-        ? (spec: ServiceSpec) => spec
-        : redactSpec;
-      return serviceDetailView(backend.world(), backend.nowMs(), service, filterSpec);
+      const view = serviceDetailView(backend.world(), backend.nowMs(), service);
+      if (isAllowed(actor.scopes, "api:deploy", service.stack)) return view;
+      // No secret can have this name, so nobody can make the cluster compute these digests for values of their choice.
+      return redactService(view, (hash) => backend.sealSecret(`hashes of ${service.id}`, Buffer.from(hash)).id);
     },
     "GET /v1/services/{ref}/tasks": ({ params, query }) => {
       const world = backend.world();
@@ -314,22 +314,13 @@ function uniqueByFrequency(reasons: readonly string[]): readonly string[] {
   return [...counts].sort(([a, countA], [b, countB]) => countB - countA || (a < b ? -1 : 1)).map(([reason]) => reason);
 }
 
-/** Builds the detailed view of a service. `filterSpec` returns the form of a specification that the caller may see. */
-function serviceDetailView(
-  world: World,
-  nowMs: number,
-  service: Service,
-  filterSpec: (spec: ServiceSpec) => ServiceSpec,
-): ServiceDetailView {
+function serviceDetailView(world: World, nowMs: number, service: Service): ServiceDetailView {
   const tasks = tasksOf(world, service.id);
   const summary = summarizeService(world, service, tasks);
   return {
     ...serviceView(world, nowMs, summary),
-    spec: filterSpec(specOf(world.state, service)),
-    versions: versionsOf(world.state, service.id).map((version) => ({
-      ...versionView(version),
-      spec: filterSpec(version.spec),
-    })),
+    spec: specOf(world.state, service),
+    versions: versionsOf(world.state, service.id).map(versionView),
     tasks: tasks
       .filter((task) => isPresent(world.state, task))
       .map((task) => taskView(world, task))

@@ -17,6 +17,7 @@ import { isHistoryQuery, logStream, orNotFound } from "./logs/log-stream.ts";
 import type * as contract from "../contract/tasks.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { iso, optionalField } from "./view-helpers.ts";
+import { programOf } from "../core/model/program-name.ts";
 
 export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -65,7 +66,13 @@ export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
         throw new DavitError("not_supported", `the agent of ${view.node} is too old to set variables for a command`, {
           hint: "run davit upgrade, or prefix the command with 'env NAME=value'",
         });
-      await writeAuditEntry(deps, actor, "task.exec", view.name, `runs ${argv[0] ?? ""} on ${view.node ?? "no node"}`);
+      await writeAuditEntry(
+        deps,
+        actor,
+        "task.exec",
+        view.name,
+        `runs ${programOf(argv) ?? "a command"} on ${view.node ?? "no node"}`,
+      );
       const node = task.nodeId === undefined ? undefined : backend.world().state.node.get(task.nodeId);
       return await bridgeExec({ deps, actor, c, node }, () => backend.openExec(task.id, options));
     },

@@ -133,3 +133,10 @@ export type ErrorCode =
   | "engine_failed"
   | "storage_failed"
   | "internal";
+
+/** The limits that an admin can change. src/core/model/limits.ts has their defaults. */
+export const LIMIT_NAMES = ["tasks", "ports", "volumes", "specifications", "images", "uploads"] as const;
+export type LimitName = (typeof LIMIT_NAMES)[number];
+
+/** Starts the IDs of configs that a viewer sees. Unlike the real IDs, they cannot be computed from the contents. */
+export const KEYED_ID_PREFIX = "keyed:";

@@ -69,7 +69,7 @@ describe("post_start hooks", () => {
     expect(world.status(1)).toMatchObject({
       state: "failed",
       attempt: 1,
-      reason: expect.stringContaining("post_start hook seed db: exit code 3"),
+      reason: expect.stringContaining("post_start hook seed …: exit code 3"),
     });
     await world.clock.advance(1_500);
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 2 });

@@ -16,6 +16,7 @@ import { resolveService } from "./resolve.ts";
 import { serviceEvent } from "./services.ts";
 import { prepareOneOff } from "./stacks/deploy-stack.ts";
 import { currentVersion, versionRecord } from "./versions.ts";
+import { programOf } from "../model/program-name.ts";
 
 /** Leaves room for the suffix in a service name of 63 characters. */
 const MAX_BASE_NAME_CHARS = 52;
@@ -95,7 +96,9 @@ function copyService(original: ServiceSpec, source: Service | undefined, options
     const version = { ...versionRecord(id, 1, spec, "created", context), ...(imageDigest && { imageDigest }) };
     changeSet.change({ op: "put", kind: "serviceVersion", record: version });
     // Arguments may contain passwords, so only the program is recorded.
-    const program = options.entrypoint?.[0] ?? options.command?.[0] ?? "the service's command";
+    const program =
+      programOf(options.entrypoint ?? options.command ?? []) ??
+      (options.command ? "a command" : "the service's command");
     changeSet.event(serviceEvent("service.created", record, `runs ${program} once`));
     return changeSet.finish({ ...record, index: 1 });
   };

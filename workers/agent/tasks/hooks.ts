@@ -2,6 +2,7 @@
 // pre_stop hook is logged, and the stop continues.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
+import { describeCommand } from "../../../src/core/model/program-name.ts";
 import type { Hook } from "../../../src/core/model/service-spec.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import { type ContainerEngine, EngineError } from "../../../src/ports/container-engine.ts";
@@ -27,7 +28,7 @@ export async function runPostStart(
     if (result.exitCode !== 0)
       throw new EngineError(
         "failed",
-        `post_start hook ${describeCommandFailure(hook.argv.join(" "), result, POST_START_TIMEOUT_MS)}`,
+        `post_start hook ${describeCommandFailure(describeCommand(hook.argv), result, POST_START_TIMEOUT_MS)}`,
       );
   }
 }
@@ -47,7 +48,7 @@ export async function runPreStop(
   const reservedMs = Math.min(RESERVED_STOP_MS, graceMs / 2);
   for (const hook of hooks) {
     const remainingMs = deadlineMs - reservedMs - clock.bootMs();
-    const command = hook.argv.join(" ");
+    const command = describeCommand(hook.argv);
     if (remainingMs <= 0) {
       warn(`pre_stop hook ${command}: not run, because the stop_grace_period of ${graceMs / 1_000} s is over`);
       continue;

@@ -11,6 +11,7 @@ import { describeCommandFailure, MAX_OUTPUT_BYTES, runCommand } from "../engine/
 import type { AgentCheck, ListenProbe, ProbeTarget } from "../plan/types.ts";
 import { probeListening } from "./probe-listening.ts";
 import type { ProbeResult, ProbeRunner } from "./prober.ts";
+import { describeCommand } from "../../../src/core/model/program-name.ts";
 
 /** Creates the runner that executes probes from this node. A result's `answer` describes the failure. */
 export function createProbeRunner(engine: ContainerEngine, clock: Clock): ProbeRunner {
@@ -53,11 +54,11 @@ const RUNNERS = {
     run: ({ target }, { port, service }) => probeGrpc(target, port, service),
   },
   command: {
-    describe: ({ argv }) => argv.join(" "),
+    describe: ({ argv }) => describeCommand(argv),
     run: (context, { argv }) => probeCommand(context, argv),
   },
   shell: {
-    describe: ({ command }) => command,
+    describe: ({ command }) => describeCommand([command]),
     run: (context, { command }) => probeCommand(context, ["/bin/sh", "-c", command]),
   },
   listen: {

@@ -1,5 +1,5 @@
-// Describes the difference between two service specifications, like "image web:v1 → web:v2, replicas 2 → 3". Values of
-// environment variables are omitted, because they may be secret. Pure.
+// Describes the difference between two service specifications, like "image web:v1 → web:v2, replicas 2 → 3". Commands and
+// the values of environment variables are omitted, because they may be secret. Pure.
 
 import { formatSpan } from "../../facts/rollouts.ts";
 import { BUNDLE_FOLDER } from "../../model/function.ts";
@@ -26,6 +26,9 @@ const DESCRIBERS: readonly { readonly path: string; readonly describe: (before: 
       describe: (before, after) => `image ${formatValue(before)} → ${formatValue(after)}`,
     },
     { path: "template.container.env", describe: (before, after) => `environment ${describeKeyChanges(before, after)}` },
+    { path: "template.container.command", describe: () => "command changed" },
+    { path: "template.container.entrypoint", describe: () => "entrypoint changed" },
+    { path: "template.container.logging", describe: () => "logging" },
     { path: "template.container.secretEnv", describe: () => "secrets in environment variables" },
     {
       path: "template.container.labels",
