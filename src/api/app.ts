@@ -20,6 +20,7 @@ import { ingressHandlers } from "./ingress.ts";
 import { jobHandlers } from "./jobs.ts";
 import { IdempotencyCache } from "./idempotency-cache.ts";
 import { NodeStreamLimits, RequestLimits } from "./limits.ts";
+import { NodeQueries } from "./node-queries.ts";
 import { nodeHandlers } from "./nodes.ts";
 import { notificationHandlers } from "./notifications.ts";
 import { OpenStreams } from "./open-streams.ts";
@@ -28,12 +29,14 @@ import { RequestBodyReader } from "./request-body.ts";
 import { rolloutHandlers } from "./rollouts.ts";
 import { secretHandlers } from "./secrets.ts";
 import { serviceHandlers } from "./services.ts";
+import { limitHandlers } from "./stack-limits.ts";
 import { stackHandlers } from "./stacks.ts";
 import { standbyHandlers } from "./standby.ts";
 import { statusHandlers } from "./status.ts";
 import { systemHandlers } from "./system.ts";
 import { taskStreamHandlers } from "./task-streams.ts";
 import { taskHandlers } from "./tasks.ts";
+import { UploadQuotas } from "./upload-quotas.ts";
 import { usageHandlers } from "./usage.ts";
 import { ViewCache } from "./view-cache.ts";
 import { volumeBackupHandlers } from "./volumes/volume-backups.ts";
@@ -56,10 +59,13 @@ export function createApi(backend: Backend, options: ApiOptions): ApiApp {
       if (!result.success) throw invalidInputError(result.target, result.error.issues);
     },
   });
+  const streams = new OpenStreams(backend, options.clock);
   const deps: ApiDependencies = {
     backend,
     options,
-    streams: new OpenStreams(backend, options.clock),
+    streams,
+    uploads: new UploadQuotas(backend, streams, options),
+    nodeQueries: new NodeQueries(streams),
     nodeStreamLimits: new NodeStreamLimits(),
     bodyReader: new RequestBodyReader(options.clock),
     idempotencyCache: new IdempotencyCache(() => backend.nowMs()),
@@ -95,6 +101,7 @@ function createHandlers(deps: ApiDependencies): Handlers<Contract> {
     ...taskHandlers(deps),
     ...taskStreamHandlers(deps),
     ...logRetentionHandlers(deps),
+    ...limitHandlers(deps),
     ...stackHandlers(deps),
     ...accessHandlers(deps),
     ...ingressHandlers(deps),

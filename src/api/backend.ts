@@ -216,8 +216,12 @@ export interface Backend {
    * nodes' current state.
    */
   checkMove(transfer: VolumeTransfer): Promise<void>;
-  /** Lists the backups of a volume, oldest first. The given node reads them from the backup repository. */
-  volumeSnapshots(volume: Volume, viaNode: NodeId): Promise<readonly Snapshot[]>;
+  /** Lists the backups of a volume, oldest first. The given node reads them, and needs restic for that. */
+  volumeSnapshots(
+    volume: Volume,
+    viaNode: NodeId,
+    options: { readonly mayInstall: boolean },
+  ): Promise<readonly Snapshot[]>;
   /** Like `volumeSnapshots`, but for any repository and volume name, so the volume need not exist in the cluster. */
   sourceSnapshots(source: BackupSource, viaNode: NodeId): Promise<readonly Snapshot[]>;
   /** The state of the notification channels, and the latest messages. */

@@ -7,8 +7,10 @@ import type { Signer, Verifier } from "../ports/signer.ts";
 import type { Backend } from "./backend.ts";
 import type { IdempotencyCache } from "./idempotency-cache.ts";
 import type { NodeStreamLimits } from "./limits.ts";
+import type { NodeQueries } from "./node-queries.ts";
 import type { OpenStreams } from "./open-streams.ts";
 import type { RequestBodyReader } from "./request-body.ts";
+import type { UploadQuotas } from "./upload-quotas.ts";
 
 export type ApiOptions = {
   /** The version that the API reports. Default: the version in package.json. */
@@ -32,6 +34,8 @@ export type ApiDependencies = {
   readonly backend: Backend;
   readonly options: ApiOptions;
   readonly streams: OpenStreams;
+  readonly uploads: UploadQuotas;
+  readonly nodeQueries: NodeQueries;
   readonly nodeStreamLimits: NodeStreamLimits;
   readonly bodyReader: RequestBodyReader;
   readonly idempotencyCache: IdempotencyCache;

@@ -19,7 +19,7 @@ import { iso, optionalField } from "./view-helpers.ts";
 const UPLOAD_IDLE_TIMEOUT_MS = 30_000;
 
 export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> {
-  const { backend } = deps;
+  const { backend, uploads, nodeQueries } = deps;
   const { blobs } = backend;
   const sortedViews = (images: readonly StoredImage[]): Promise<readonly ImageView[]> => {
     const servicesByImage = imageUsers(backend.world().state);
@@ -30,24 +30,28 @@ export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> 
   };
   return {
     "GET /v1/images": () => sortedViews([...backend.world().state.image.values()]),
-    "GET /v1/image-checks": ({ query }) => checkImages(backend, query.stack),
-    "GET /v1/stacks/{name}/unmounted-volumes": ({ params }) => {
+    "GET /v1/image-checks": ({ query: { stack }, actor }) =>
+      nodeQueries.run(actor, "image checks", stack ?? "", () => checkImages(backend, stack)),
+    "GET /v1/stacks/{name}/unmounted-volumes": ({ params, actor }) => {
       if ([...backend.world().state.service.values()].some(({ stack }) => stack === params.name))
-        return unmountedVolumes(backend, params.name);
+        return nodeQueries.run(actor, "image volumes", params.name, () => unmountedVolumes(backend, params.name));
       throw new DavitError("not_found", `there is no stack '${params.name}'`, {
         hint: "list the stacks: davit stack ls",
       });
     },
-    "POST /v1/image-uploads": ({ body, actor }) => {
+    "POST /v1/image-uploads": async ({ body, actor }) => {
       requireStackAccess(deps, actor, "image.push", body.stack);
-      return blobs.findMissing(body.digests, backend.nowMs());
+      await uploads.relyOn(actor, body.digests);
+      return await blobs.findMissing(body.digests, backend.nowMs());
     },
-    "PUT /v1/image-uploads/{digest}": async ({ params: { digest }, query: { size, offset = 0 }, c }) => {
+    "PUT /v1/image-uploads/{digest}": async ({ params: { digest }, query: { size, offset = 0 }, actor, c }) => {
       if (size > MAX_IMAGE_BYTES)
         throw new DavitError("too_large", `the layer is larger than ${MAX_IMAGE_BYTES / 1024 ** 3} GiB`);
-      await blobs.receive({ digest, sizeBytes: size }, offset, readUploadBody(deps, c.req.raw));
+      const blob = { digest, sizeBytes: size };
+      const bytes = deps.streams.whileAuthorized(actor, readUploadBody(deps, c.req.raw));
+      await uploads.run(actor, blob, () => blobs.receive(blob, offset, bytes));
       // Clients wait for an upload without a time limit, but not for the request that adds the image.
-      if ((await blobs.sizeOf(digest)) === size) await backend.standby.copyLayers([{ digest, sizeBytes: size }]);
+      if ((await blobs.sizeOf(digest)) === size) await backend.standby.copyLayers([blob]);
       return undefined;
     },
     "POST /v1/images": async ({ body, actor }) => {
@@ -56,6 +60,7 @@ export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       await backend.standby.copyLayers(blobsOf(content));
       const { result } = await mutate(deps, actor, "image.push", addImage(body, content));
       await blobs.release(blobsOf(content));
+      uploads.release(blobsOf(content));
       return await imageView(backend, result, imageUsers(backend.world().state));
     },
     "DELETE /v1/images/{name}": async ({ params, query, actor }) => {

@@ -1,6 +1,7 @@
 // Limits concurrent requests, open streams and buffered request bodies. Usage is counted per caller, so that one caller
 // cannot use up the capacity of others.
 
+import { roleOfScopes } from "../auth/roles.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { Actor } from "./context.ts";
 
@@ -22,6 +23,8 @@ export const MAX_STREAMS = 64;
  */
 const MAX_NODE_STREAMS_PER_TOKEN = 40;
 const MAX_NODE_STREAMS_ALL_TOKENS = 56;
+/** All viewers together get no more than one token, so that they cannot lock out deployers and admins. */
+const MAX_NODE_STREAMS_ALL_VIEWERS = MAX_NODE_STREAMS_PER_TOKEN;
 /** Maximum bytes of one caller's request bodies in memory at once: four bodies of the maximum size. */
 export const MAX_BUFFERED_BODY_BYTES = 64 * 1_048_576;
 
@@ -82,25 +85,42 @@ function tooManyRequestsError(subject: string): DavitError {
   });
 }
 
-/** Limits the log and exec streams that tokens have open on each node. */
+/** Limits the streams, such as logs, commands and listings of backups, that tokens have open on each node. */
 export class NodeStreamLimits {
   readonly #perToken = new PerCallerLimit(MAX_NODE_STREAMS_PER_TOKEN, tooManyStreamsError);
+  readonly #allViewers = new PerCallerLimit(MAX_NODE_STREAMS_ALL_VIEWERS, tooManyStreamsError);
   readonly #allTokens = new PerCallerLimit(MAX_NODE_STREAMS_ALL_TOKENS, tooManyStreamsError);
 
   /**
    * Counts a stream against the limits of a node and returns the release function. The socket's owner is not limited.
    * Throws `too_many`.
    */
-  acquire({ id, name }: Actor, node: { readonly id: string; readonly name: string }): () => void {
+  acquire({ id, name, scopes }: Actor, node: { readonly id: string; readonly name: string }): () => void {
     if (id === "socket") return () => undefined;
     const releases = [this.#perToken.acquire({ id: `${node.id} ${id}`, name: `'${name}' on ${node.name}` })];
     try {
+      if (roleOfScopes(scopes) === "viewer")
+        releases.push(this.#allViewers.acquire({ id: node.id, name: `viewers on ${node.name}` }));
       releases.push(this.#allTokens.acquire({ id: node.id, name: `tokens on ${node.name}` }));
     } catch (error) {
-      releases[0]?.();
+      for (const release of releases) release();
       throw error;
     }
     return () => releases.forEach((release) => release());
+  }
+
+  /** Counts a stream for as long as `work` runs. */
+  async during<Result>(
+    actor: Actor,
+    node: { readonly id: string; readonly name: string },
+    work: () => Promise<Result>,
+  ): Promise<Result> {
+    const release = this.acquire(actor, node);
+    try {
+      return await work();
+    } finally {
+      release();
+    }
   }
 }
 

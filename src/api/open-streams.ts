@@ -1,5 +1,5 @@
-// Tracks the open event streams and exec sessions of each caller and enforces their limits. Tokens are rechecked every
-// second, so the streams of a revoked or expired token end within a second.
+// Tracks each caller's event streams, exec sessions, uploads and exports, and enforces their limits. Tokens are rechecked
+// every second, so the streams of a revoked or expired token end within a second.
 
 import { invalidationReason } from "../auth/user-tokens.ts";
 import { DavitError } from "../core/model/errors.ts";
@@ -52,6 +52,27 @@ export class OpenStreams {
       this.#entries.delete(entry);
       release();
     };
+  }
+
+  /** Passes on an upload, and throws once the caller's token has ended, even while it waits for data. */
+  async *whileAuthorized<Chunk>(actor: Actor, chunks: AsyncGenerator<Chunk>): AsyncGenerator<Chunk> {
+    let next = Promise.withResolvers<IteratorResult<Chunk>>();
+    const close = this.open(actor, { end: (reason) => next.reject(reason), bufferedBytes: () => 0 });
+    try {
+      for (;;) {
+        chunks.next().then(next.resolve, next.reject);
+        const { done, value } = await next.promise;
+        if (done === true) return;
+        yield value;
+        const tokenError = this.tokenErrorOf(actor);
+        if (tokenError !== undefined) throw tokenError;
+        next = Promise.withResolvers();
+      }
+    } finally {
+      close();
+      // Not awaited, because the source may be waiting for data that never comes.
+      chunks.return(undefined).catch(() => undefined);
+    }
   }
 
   /** Whether a caller's streams together exceed the buffer limit. If so, the stream that is growing must be closed. */

@@ -68,7 +68,7 @@ function oneOffHandlers(deps: ApiDependencies) {
       const { secrets = [], source: _source, ...stack } = body;
       const template = { stack, secrets: sealSecrets(backend, `run a container of ${name}`, secrets) };
       backend.dryRun(createOneOffFrom(template, { env: {}, tty: false }));
-      return { id: templates.add(template) };
+      return { id: templates.add(actor, template) };
     },
     "GET /v1/services/{ref}/run": async ({ params: { ref }, query, actor, c }) => {
       const template = query.template === undefined ? undefined : templates.take(query.template, ref);

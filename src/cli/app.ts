@@ -14,6 +14,7 @@ import { helpFlags } from "./help.ts";
 import { IMAGE_COMMANDS } from "./image/commands.ts";
 import { INGRESS_COMMANDS } from "./ingress.ts";
 import { JOB_COMMANDS } from "./job.ts";
+import { limits } from "./limits.ts";
 import { logRetention } from "./logs/retention.ts";
 import { NODE_COMMANDS } from "./node/commands.ts";
 import { NOTIFY_COMMANDS } from "./notify.ts";
@@ -132,6 +133,7 @@ function rootRoutes() {
       notify: commandGroup("send problems to a phone, a chat, e-mail or a webhook", NOTIFY_COMMANDS),
       token: commandGroup("manage tokens for remote access", TOKEN_COMMANDS),
       context: commandGroup("name several clusters, and choose among them", CONTEXT_COMMANDS),
+      limits,
       logRetention,
       rebalance,
       export: exportStack,

@@ -8,6 +8,7 @@ import type { AnyEndpoint, ParamsOf } from "./endpoint.ts";
 import * as images from "./images.ts";
 import * as ingress from "./ingress.ts";
 import * as jobs from "./jobs.ts";
+import * as limits from "./limits.ts";
 import * as logRetention from "./log-retention.ts";
 import * as nodes from "./nodes.ts";
 import * as notifications from "./notifications.ts";
@@ -36,6 +37,7 @@ const CONTRACT = {
   ...tasks,
   ...taskStreams,
   ...logRetention,
+  ...limits,
   ...stacks,
   ...access,
   ...images,

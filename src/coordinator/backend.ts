@@ -4,6 +4,7 @@
 import { inspectCertificate } from "../certificates/inspect.ts";
 import type { Backend, NodeContact, TaskExecOptions, TaskLogOptions } from "../api/backend.ts";
 import type { CommandContext } from "../core/commands/command.ts";
+import { withinLimits } from "../core/commands/limits.ts";
 import { mountsVolume } from "../core/commands/volumes/volume-users.ts";
 import type { NodeRemoval } from "../core/commands/volumes/node-data.ts";
 import { removeNode, updateNode } from "../core/commands/nodes.ts";
@@ -110,8 +111,8 @@ export function createBackend(input: BackendInput): Backend {
     revision: () => queue.revision,
     epoch: () => input.epoch,
     nowMs: () => clock.nowMs(),
-    mutate: (command) => queue.commit((state) => command(state, context())),
-    dryRun: (command) => command(queue.state, context()).result,
+    mutate: (command) => queue.commit((state) => withinLimits(command)(state, context())),
+    dryRun: (command) => withinLimits(command)(queue.state, context()).result,
     auditRefusal: (entry) => input.auditLog.add(entry),
     onChange: (listener) => coordinator.onChange(listener),
     events: (sinceSeq, limit) => store.events(sinceSeq, limit),
@@ -213,7 +214,7 @@ function volumeCalls(input: BackendInput): VolumeCalls {
     volumeSizes: (id, names) => input.volumes.sizes(nodeOf(input, id), names),
     missingVolumes: (id, names) => input.volumes.missing(nodeOf(input, id), names),
     sourceSnapshots: (source, viaNode) => input.backups.sourceSnapshots(source, viaNode),
-    volumeSnapshots: (volume, viaNode) => input.backups.snapshots(volume.id, viaNode),
+    volumeSnapshots: (volume, viaNode, options) => input.backups.snapshots(volume.id, viaNode, options),
     readVolume: (id, volume) => input.volumes.read(nodeOf(input, id), volume),
     receiveVolume: (id, ...upload) => input.volumes.receive(nodeOf(input, id), ...upload),
     checkMove: (transfer) => input.transfers.checkMove(transfer),

@@ -5,7 +5,7 @@
 import { createHash } from "node:crypto";
 import { mkdir, open, readdir, rename, rm, stat, statfs, utimes } from "node:fs/promises";
 import { join } from "node:path";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { DavitError, DiskFullError, reasonOf } from "../core/model/errors.ts";
 import { hexOf, type ImageBlob } from "../core/model/image.ts";
 import type { BlobSource } from "./config.ts";
 import { type Bytes, readRange } from "./streams.ts";
@@ -15,14 +15,16 @@ const PARTIAL_SUFFIX = ".part";
 export const UPLOAD_RETENTION_MS = 24 * 3_600_000;
 /** Disk space that is kept free for the database, which is on the same disk. */
 const RESERVED_BYTES = 512 * 1024 * 1024;
+/** An upload checks the free space again after this many bytes. So 64 uploads together use at most half the reserve. */
+const SPACE_CHECK_BYTES = 4 * 1024 * 1024;
 
 /** `offset` is the number of bytes that are already uploaded. */
 export type MissingBlob = { readonly digest: string; readonly offset: number };
 
 export class BlobStore implements BlobSource {
   readonly #folder: string;
-  /** The number of bytes that each running upload may still write, by digest. */
-  readonly #activeUploads = new Map<string, number>();
+  /** The digests of the running uploads. */
+  readonly #activeUploads = new Set<string>();
 
   constructor(folder: string) {
     this.#folder = folder;
@@ -30,6 +32,22 @@ export class BlobStore implements BlobSource {
 
   sizeOf(digest: string): Promise<number | undefined> {
     return sizeOfFile(this.#path(digest));
+  }
+
+  /** Returns the bytes of a blob and of its unfinished upload together, or undefined if neither exists. */
+  async storedBytes(digest: string): Promise<number | undefined> {
+    const [complete, partial] = [await this.sizeOf(digest), await sizeOfFile(this.#path(digest) + PARTIAL_SUFFIX)];
+    return (complete ?? partial) === undefined ? undefined : (complete ?? 0) + (partial ?? 0);
+  }
+
+  isReceiving(digest: string): boolean {
+    return this.#activeUploads.has(digest);
+  }
+
+  /** Deletes a blob and its unfinished upload. */
+  async discard(digest: string): Promise<void> {
+    const path = this.#path(digest);
+    await Promise.all([path, path + PARTIAL_SUFFIX].map((file) => rm(file, { force: true })));
   }
 
   /** Reads a blob and verifies its digest. A corrupt file is deleted, so that the next push uploads it again. */
@@ -73,10 +91,10 @@ export class BlobStore implements BlobSource {
   async receive(blob: ImageBlob, offset: number, bytes: Bytes): Promise<void> {
     const { digest, sizeBytes } = blob;
     if (this.#activeUploads.has(digest)) throw conflictError(`another upload of ${digest} is under way`);
-    this.#activeUploads.set(digest, Math.max(0, sizeBytes - offset));
+    this.#activeUploads.add(digest);
     try {
       await mkdir(this.#folder, { recursive: true, mode: 0o700 });
-      await this.#checkFreeSpace();
+      await this.#checkFreeSpace(sizeBytes - offset);
       await this.#append(blob, offset, bytes);
     } catch (cause) {
       if (cause instanceof DavitError) throw cause;
@@ -102,9 +120,14 @@ export class BlobStore implements BlobSource {
     await using file = await open(path, "a+", 0o600);
     let { size } = await file.stat();
     if (size !== offset) throw conflictError(`the upload of ${digest} continues at byte ${size}, not at ${offset}`);
+    let checkedSize = size;
     for await (const chunk of bytes) {
       size += chunk.length;
       if (size > sizeBytes) break;
+      if (size - checkedSize > SPACE_CHECK_BYTES) {
+        await this.#checkFreeSpace(sizeBytes - size);
+        checkedSize = size;
+      }
       await file.appendFile(chunk);
     }
     if (size < sizeBytes) return;
@@ -122,13 +145,12 @@ export class BlobStore implements BlobSource {
     await folder.sync();
   }
 
-  async #checkFreeSpace(): Promise<void> {
+  /** Other uploads count only with what they have written, so that declaring a size takes no space from anybody. */
+  async #checkFreeSpace(remainingBytes: number): Promise<void> {
     const { bavail, bsize } = await statfs(this.#folder);
-    const shortfallBytes =
-      [...this.#activeUploads.values()].reduce((sum, bytes) => sum + bytes, RESERVED_BYTES) - bavail * bsize;
+    const shortfallBytes = RESERVED_BYTES + Math.max(0, remainingBytes) - bavail * bsize;
     if (shortfallBytes <= 0) return;
-    throw new DavitError(
-      "storage_failed",
+    throw new DiskFullError(
       `the coordinator needs ${Math.ceil(shortfallBytes / 1024 ** 2)} MiB more free space in ${this.#folder}`,
       {
         hint: "free space there, or remove images: davit image ls, davit image rm",

@@ -120,6 +120,8 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["DELETE", "/v1/registries/registry.test"],
     ["PATCH", "/v1/log-retention", { maxBytes: 1_000_000 }],
     ["GET", "/v1/log-retention"],
+    ["PATCH", "/v1/limits?stack=shop", { tasks: 3_000 }],
+    ["GET", "/v1/limits"],
     ["DELETE", "/v1/restore-warnings"],
     ["POST", "/v1/notification-channels", { kind: "webhook", address: receiverUrl }],
     ["POST", "/v1/notification-channels/webhook/test"],

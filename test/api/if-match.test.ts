@@ -71,6 +71,7 @@ const BODIES: Readonly<Record<string, unknown>> = {
   rollbackService: {},
   scaleService: { replicas: 3 },
   setMaintenance: { on: true },
+  updateLimits: {},
   updateLogRetention: {},
   updateNode: { labels: { a: "b" } },
   upgradeNode: {},
@@ -131,6 +132,7 @@ describe("If-Match", () => {
       "searchSnapshots",
       "switchStandby",
       "testNotificationChannel",
+      "updateLimits",
       "updateLogRetention",
     ]);
     expect(JSON.stringify(Object.values(backend.model.state).map((records) => [...records.values()]))).toBe(before);

@@ -1,5 +1,6 @@
 // Handles the API endpoints for volume backups and builds their views.
 
+import { isAllowed } from "../../auth/roles.ts";
 import type * as contract from "../../contract/backups.ts";
 import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
 import type { Command } from "../../core/commands/command.ts";
@@ -74,19 +75,40 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
       );
       return volumeBackupView(backend.world().state, result) ?? {};
     },
-    "GET /v1/volumes/{ref}/snapshots": async ({ params, query }) => {
-      const world = backend.world();
-      const volume = findByNameOrId("volume", world.state.volume.values(), params.ref);
-      const record = backupOf(world.state, volume.id);
-      if (repositoryOf(withReadSettings(volume, record), record) === undefined) return [];
-      const node = readerNodeOf(world, volume.name, volume, query.node);
-      return (await backend.volumeSnapshots(volume, node.id)).map(snapshotView);
-    },
+    "GET /v1/volumes/{ref}/snapshots": async ({ params, query, actor }) =>
+      (await listSnapshots(deps, actor, params.ref, query.node)).map(snapshotView),
     "POST /v1/volumes/{ref}/snapshots/search": async ({ params: { ref }, body, actor }) =>
       (await resolveSourceSnapshots(deps, actor, "volume.search_snapshots", { ref, ...body })).snapshots.map(
         snapshotView,
       ),
   };
+}
+
+/**
+ * The node that lists the backups gets restic and the repository's password. So a caller who may not change the volume
+ * can neither choose that node nor have restic installed there.
+ */
+async function listSnapshots(
+  { backend, nodeQueries, nodeStreamLimits }: ApiDependencies,
+  actor: Actor,
+  ref: string,
+  nodeRef: string | undefined,
+): Promise<readonly Snapshot[]> {
+  const world = backend.world();
+  const volume = findByNameOrId("volume", world.state.volume.values(), ref);
+  const record = backupOf(world.state, volume.id);
+  if (repositoryOf(withReadSettings(volume, record), record) === undefined) return [];
+  const node = readerNodeOf(world, volume.name, volume, nodeRef);
+  const mayInstall = isAllowed(actor.scopes, "api:deploy", volume.settingsStack ?? volume.stack);
+  if (!mayInstall && node.id !== chooseReaderNode(world, volume.id)?.id)
+    throw new DavitError(
+      "forbidden",
+      `permission denied: the token '${actor.name}' may only read ${volume.name}, so it cannot choose the node that gets the password of its backups`,
+      { hint: "leave out --node" },
+    );
+  return await nodeQueries.run(actor, `snapshots on ${node.id}`, volume.id, () =>
+    nodeStreamLimits.during(actor, node, () => backend.volumeSnapshots(volume, node.id, { mayInstall })),
+  );
 }
 
 /**
@@ -103,7 +125,9 @@ async function resolveSourceSnapshots(
   const world = deps.backend.world();
   const volume = [...world.state.volume.values()].find(({ id, name }) => id === ref || name === ref);
   const source = resolveBackupSource(world.state, volume?.name ?? ref, from);
-  const snapshots = await deps.backend.sourceSnapshots(source, readerNodeOf(world, source.volume, volume, node).id);
+  const reader = readerNodeOf(world, source.volume, volume, node);
+  const list = (): Promise<readonly Snapshot[]> => deps.backend.sourceSnapshots(source, reader.id);
+  const snapshots = await deps.nodeStreamLimits.during(actor, reader, list);
   return { source, snapshots, ...(volume && { volume }) };
 }
 

@@ -30,6 +30,7 @@ import type { Backend } from "../backend.ts";
 import { type Handlers, mutate, writeAuditEntry, requireStackAccess } from "../bind.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
+import type { OpenStream } from "../open-streams.ts";
 import { volumeView } from "./volume-views.ts";
 
 type VolumeLocation = Pick<ImportInput, "ref" | "node">;
@@ -139,7 +140,7 @@ async function exportVolume(
   location: VolumeLocation,
   isHead: boolean,
 ): Promise<Response> {
-  const { backend, nodeStreamLimits } = deps;
+  const { backend, nodeStreamLimits, streams } = deps;
   const { volume, node } = resolveDataSource(backend.world().state, { ...location, worldOf: worldOf(backend) });
   requireStackAccess(deps, actor, "volume.export", volume.stack);
   const headers = { "content-type": "application/x-tar", "cache-control": "no-store" };
@@ -149,9 +150,14 @@ async function exportVolume(
   const chunks = readVolume(backend, node.id, volume);
   try {
     const first = await chunks.next();
-    return new Response(toReadableStream(first, chunks, release), { headers });
+    const register = (end: OpenStream["end"]): (() => void) => {
+      const close = streams.open(actor, { end, bufferedBytes: () => 0 });
+      return () => (close(), release());
+    };
+    return new Response(toReadableStream(first, chunks, register), { headers });
   } catch (error) {
     release();
+    await chunks.return();
     throw error;
   }
 }
@@ -173,13 +179,21 @@ async function* readVolume(backend: Backend, nodeId: NodeId, volume: Volume): As
   }
 }
 
+/** `register` gets the function that ends the stream early, and returns the function to call at its end. */
 function toReadableStream(
   first: IteratorResult<Uint8Array, void>,
   chunks: AsyncGenerator<Uint8Array, void>,
-  onEnd: () => void,
+  register: (end: OpenStream["end"]) => () => void,
 ): ReadableStream<Uint8Array> {
   let firstChunk: Promise<IteratorResult<Uint8Array, void>> | undefined = Promise.resolve(first);
+  let output: ReadableStreamDefaultController<Uint8Array> | undefined;
+  const onEnd = register((reason) => {
+    output?.error(reason);
+    onEnd();
+    chunks.return().catch(() => undefined);
+  });
   return new ReadableStream<Uint8Array>({
+    start: (controller) => void (output = controller),
     async pull(controller) {
       try {
         const { done, value } = await (firstChunk ?? chunks.next());
@@ -232,7 +246,7 @@ async function receiveVolume(
   if (upload.deletePrevious !== undefined)
     checkDeletesOnlyCurrentData(backend.world().state, { volume, node }, `cannot import ${volume.name}`);
   const release = nodeStreamLimits.acquire(actor, node);
-  const imported = await unpack(backend, node.id, volume, upload).finally(release);
+  const imported = await unpack(deps, node.id, volume, upload).finally(release);
   try {
     // An upload can take long, and the token may have expired or been revoked meanwhile.
     const authError = streams.tokenErrorOf(actor);
@@ -251,14 +265,15 @@ async function receiveVolume(
 }
 
 async function unpack(
-  backend: Backend,
+  { backend, streams }: ApiDependencies,
   nodeId: NodeId,
   volume: Volume,
-  { archive, allowEmpty, deletePrevious }: Upload,
+  { actor, archive, allowEmpty, deletePrevious }: Upload,
 ): Promise<ImportResult> {
   const errorPrefix = `cannot import ${volume.name}`;
   let contents: ArchiveContents = { files: 0 };
-  const validatedArchive = validateTarStream(errorPrefix, readChunks(errorPrefix, archive), (archiveContents) => {
+  const chunks = streams.whileAuthorized(actor, readChunks(errorPrefix, archive));
+  const validatedArchive = validateTarStream(errorPrefix, chunks, (archiveContents) => {
     contents = archiveContents;
     if (archiveContents.files > 0 || allowEmpty) return;
     throw new DavitError("invalid_input", `${errorPrefix}: the archive has no files, so nothing was changed`, {

@@ -13,6 +13,7 @@ import type { PendingDataDeletion } from "../../core/model/host-leftovers.ts";
 import type { Network, Volume } from "../../core/model/records.ts";
 import type { State, World } from "../../core/model/world.ts";
 import type { NetworkView, VolumeDeletionView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
+import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { iso, optionalField } from "../view-helpers.ts";
 import { volumeBackupView } from "./volume-backups.ts";
@@ -125,7 +126,8 @@ function transferView(state: State, { id }: Volume): VolumeView["transfer"] {
  * Returns the sizes of volumes, querying each node once and all nodes in parallel. Data on removed nodes is omitted.
  */
 export async function volumeSizes(
-  { backend }: ApiDependencies,
+  { backend, nodeStreamLimits }: ApiDependencies,
+  actor: Actor,
   volumes: readonly Volume[],
 ): Promise<readonly VolumeSizeView[]> {
   const { state } = backend.world();
@@ -137,9 +139,12 @@ export async function volumeSizes(
   }
   const queries = [...volumeNamesByNode].map(async ([nodeId, names]): Promise<readonly VolumeSizeView[]> => {
     const node = nodeName(state, nodeId);
+    const ask = <Result>(call: () => Promise<Result>): Promise<Result> =>
+      nodeStreamLimits.during(actor, { id: nodeId, name: node }, call);
     try {
-      const sizes = await backend.volumeSizes(nodeId, names);
-      const missing = names.every((name) => sizes.has(name)) ? [] : await backend.missingVolumes(nodeId, names);
+      const sizes = await ask(() => backend.volumeSizes(nodeId, names));
+      const isComplete = names.every((name) => sizes.has(name));
+      const missing = isComplete ? [] : await ask(() => backend.missingVolumes(nodeId, names));
       return names.map((volume) => {
         if (missing.includes(volume)) return { volume, node, isMissing: true, message: "the node does not have it" };
         const size = sizes.get(volume);

@@ -48,13 +48,11 @@ export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract>
       await mutate(deps, actor, "volume.remove_old_copies", command);
       return undefined;
     },
-    "GET /v1/volume-sizes": ({ query }) => {
-      const { volume } = backend.world().state;
-      return volumeSizes(
-        deps,
-        query.volume === undefined ? [...volume.values()] : [findByNameOrId("volume", volume.values(), query.volume)],
-      );
-    },
+    "GET /v1/volume-sizes": ({ query: { volume: ref }, actor }) =>
+      deps.nodeQueries.run(actor, "volume sizes", ref ?? "", () => {
+        const volumes = [...backend.world().state.volume.values()];
+        return volumeSizes(deps, actor, ref === undefined ? volumes : [findByNameOrId("volume", volumes, ref)]);
+      }),
     ...recoveryHandlers(deps),
     ...volumeDataHandlers(deps),
     "GET /v1/volume-deletions": () => volumeDeletionViews(backend.world()),

@@ -16,7 +16,7 @@ import type { PeerRoute, VolumeRequest } from "../../core/protocol/volume-operat
 import type { HostCommands } from "../../ports/host-shell.ts";
 import type { VolumeOperations } from "../agent-client/volume-operations.ts";
 import type { PeerPipe } from "./peer-pipes.ts";
-import { installRestic, newestCommonFormat } from "./restic-installation.ts";
+import { installRestic, newestCommonFormat, requireRestic } from "./restic-installation.ts";
 
 /** The backups of a volume in a repository, and the node that runs restic. */
 export type BackupTarget = {
@@ -44,6 +44,8 @@ export type RunRestic = <Name extends ResticOperation>(
 export type RepositoryClient = {
   /** Installs restic on the node, unless it is there. */
   readonly install: (node: Node) => Promise<void>;
+  /** Rejects with `unavailable` if the node lacks restic. All other operations install it. */
+  readonly requireInstalled: (node: Node) => Promise<void>;
   /** Creates the repository with this format version, unless it exists. */
   readonly init: (target: BackupTarget, format: number) => Promise<void>;
   readonly run: RunRestic;
@@ -79,6 +81,7 @@ export function createRepositoryClient(
       installations.set(node.id, installation);
       return installation;
     },
+    requireInstalled: (node) => requireRestic(shell(node), node.name),
     run: async <Name extends ResticOperation>(target: BackupTarget, name: Name, input: ResticInput<Name>) => {
       if (target.hasOldAgent === true) return await runOnOldAgent(target, name, input);
       const { node, repositoryNode } = target;

@@ -38,7 +38,7 @@ export type BackupOutcome = Omit<SnapshotResult, "readFailure"> & {
   readonly untaggedSnapshotIds?: readonly string[];
 };
 
-export type ResticClient = {
+export type ResticClient = Pick<RepositoryClient, "requireInstalled"> & {
   /** Creates the repository unless it exists, in a format that the restic versions of all `nodes` can read. */
   readonly create: (target: BackupTarget, nodes: readonly Node[]) => Promise<void>;
   /** Rejects if a file could not be read. Old backups are removed only after a success. */
@@ -72,6 +72,7 @@ type Repository = {
 
 export function createResticClient(client: RepositoryClient): ResticClient {
   return {
+    requireInstalled: client.requireInstalled,
     create: async (target, nodes) => {
       const risk = await client.folderRisk(target);
       if (risk !== undefined)

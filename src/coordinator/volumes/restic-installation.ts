@@ -17,6 +17,13 @@ async function outputOf(host: HostCommands, argv: readonly string[]): Promise<st
   return exitCode === 0 ? stdout : undefined;
 }
 
+export async function requireRestic(host: HostCommands, nodeName: string): Promise<void> {
+  if ((await outputOf(host, ["restic", "version"])) !== undefined) return;
+  throw new DavitError("unavailable", `cannot list the backups: restic is not installed on ${nodeName}`, {
+    hint: "davit installs nothing for a token that may only read. Let a deployer or an admin list the backups once",
+  });
+}
+
 export async function installRestic(host: HostCommands, nodeName: string): Promise<void> {
   if ((await outputOf(host, ["restic", "version"])) !== undefined) return;
   const hasApt = (await outputOf(host, ["apt-get", "--version"])) !== undefined;

@@ -108,12 +108,17 @@ export class VolumeBackupController extends Controller {
   }
 
   /** Lists a volume's snapshots by running restic on the given node. */
-  async snapshots(volumeId: VolumeId, nodeId: NodeId): Promise<readonly Snapshot[]> {
+  async snapshots(
+    volumeId: VolumeId,
+    nodeId: NodeId,
+    { mayInstall } = { mayInstall: true },
+  ): Promise<readonly Snapshot[]> {
     const { queue, worldOf } = this.context;
     const { restic } = this.#input;
     const readiness = repositoryReadiness(worldOf(queue.state), backupOf(queue.state, volumeId), nodeId, "read");
     if (readiness.kind !== "proceed")
       throw new DavitError("unavailable", `cannot list the backups: ${readiness.reason}`);
+    if (!mayInstall) await restic.requireInstalled(readiness.node);
     return await restic.snapshots(await this.#readTargetOf(readiness), { withSizes: true });
   }
 

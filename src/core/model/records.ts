@@ -37,6 +37,7 @@ import type { DashboardSettings, Invitation } from "./dashboard.ts";
 import type { KeptVolume, UncheckedHost, VolumePin } from "./volume-pin.ts";
 import type { VolumeTransfer } from "./volume-transfer.ts";
 import type { LogRetention } from "./log-retention.ts";
+import type { LimitSetting } from "./limits.ts";
 
 export type Cluster = {
   readonly id: ClusterId;
@@ -52,6 +53,8 @@ export type Cluster = {
   readonly meshPort?: number;
   /** The limits on the logs of removed containers (default: DEFAULT_LOG_RETENTION). */
   readonly logRetention?: LogRetention;
+  /** The limits of stacks and tokens that an admin has changed. */
+  readonly limits?: readonly LimitSetting[];
   /** The versions of the serverless function runtime that the nodes reported at the last check, sorted. */
   readonly functionRuntimes?: readonly string[];
   /**

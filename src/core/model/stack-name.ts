@@ -8,3 +8,14 @@ export function isStackName(name: string): boolean {
 
 /** Describes the rule, for the end of an error message. */
 export const STACK_NAME_RULE = "use 1–63 characters of [a-z0-9_-], starting with a letter or digit";
+
+/** Whether the text is a stack's name, or the start of one followed by `*`, such as `shop-pr*`. */
+export function isStackPattern(text: string): boolean {
+  return isStackName(text.replace(/\*$/, ""));
+}
+
+/** Whether a pattern covers the stack. Objects without a stack match no pattern. */
+export function matchesStack(pattern: string, stack: string | undefined): boolean {
+  if (stack === undefined) return false;
+  return pattern.endsWith("*") ? stack.startsWith(pattern.slice(0, -1)) : stack === pattern;
+}

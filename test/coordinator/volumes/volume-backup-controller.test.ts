@@ -66,6 +66,7 @@ class Scenario {
       unseal: (sealed) => unseal(KEY, sealed),
       newPassword: (name) => createSecretSealer(KEY)(name, new Uint8Array(randomBytes(8))),
       restic: {
+        requireInstalled: () => Promise.reject(new Error("restic is not installed")),
         create: async ({ repository }) => {
           if (repository.kind === "directory") this.repositories.add(repository.path);
         },
@@ -99,6 +100,11 @@ class Scenario {
     });
     queueMicrotask(() => part.start());
     return part;
+  }
+
+  list(mayInstall: boolean): Promise<readonly unknown[]> {
+    const [node] = this.shop.world.state.node.values();
+    return this.#part.snapshots(this.record.id, node?.id ?? expect.fail("no node"), { mayInstall });
   }
 
   get record(): VolumeBackup {
@@ -381,4 +387,11 @@ test.each([
   await confirm(story);
   await story.backUp();
   expect([story.keep, story.record.lastBackup?.warnings]).toEqual([{ last: 1 }, undefined]);
+});
+
+test("a listing of backups that may not install restic fails on a node without it", async () => {
+  const story = new Scenario([]);
+  await story.backUp();
+  await expect(story.list(false)).rejects.toThrow("restic is not installed");
+  expect(await story.list(true)).toHaveLength(1);
 });

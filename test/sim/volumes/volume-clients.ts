@@ -103,6 +103,7 @@ export class SimVolumeClients implements VolumeClients {
   };
 
   readonly restic: VolumeClients["restic"] = {
+    requireInstalled: (node) => this.#call(node, undefined, () => undefined),
     create: ({ node }) => this.#call(node, undefined, () => undefined),
     backUp: ({ node, name }, { keep, refuseIfEmpty, minBytesForRetention }) =>
       this.#call(node, `back up ${name}`, (disk) => {

@@ -9,6 +9,10 @@ import { mountedConfigs } from "../../assignments/assignments.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 const MAX_FILE_MODE = 0o7777;
+/** The limit for the different folders of a stack together. They can exceed its configs only by repeating parts. */
+const MAX_FOLDERS_BYTES = 2 * MAX_STACK_CONFIG_BYTES;
+
+type Folder = { readonly where: string; readonly name: string; readonly parts: readonly string[] };
 
 /** Returns all errors in a stack's configs and their mounts. */
 export function validateConfigs(spec: StackSpec, hashBytes: (bytes: Uint8Array) => string): readonly ValidationError[] {
@@ -43,31 +47,55 @@ export function validateConfigs(spec: StackSpec, hashBytes: (bytes: Uint8Array) 
   return [
     ...errors,
     ...spec.services.flatMap((service) => validateConfigMounts(service, ids)),
-    ...spec.services.flatMap(({ name, template }) =>
-      template.container.mounts.flatMap((mount) =>
-        mount.kind === "folder" ? validateFolder(name, mount.name, mount.parts, contents) : [],
-      ),
+    ...validateFolders(foldersOf(spec), contents),
+  ];
+}
+
+function foldersOf({ services, volumes }: StackSpec): readonly Folder[] {
+  return [
+    ...services.flatMap(({ name: where, template }) =>
+      template.container.mounts.flatMap((mount) => (mount.kind === "folder" ? [{ ...mount, where }] : [])),
     ),
-    ...spec.volumes.flatMap(({ name, folder }) =>
-      folder?.parts === undefined ? [] : validateFolder(`volumes.${name}`, folder.path, folder.parts, contents),
+    ...volumes.flatMap(({ name, folder }) =>
+      folder?.parts === undefined ? [] : [{ where: `volumes.${name}`, name: folder.path, parts: folder.parts }],
     ),
   ];
 }
 
-function validateFolder(
-  where: string,
-  name: string,
-  parts: readonly string[],
+/** Adds up the parts before it joins any, and decodes a folder only once, however often it is mounted. */
+function validateFolders(
+  folders: readonly Folder[],
   contents: ReadonlyMap<string, string>,
 ): readonly ValidationError[] {
+  const mountsOfFolders = [...Map.groupBy(folders, ({ parts }) => JSON.stringify(parts)).values()];
+  const base64Chars = mountsOfFolders
+    .flatMap(([first]) => first?.parts ?? [])
+    .reduce((sum, part) => sum + (contents.get(part)?.length ?? 0), 0);
+  if ((base64Chars * 3) / 4 > MAX_FOLDERS_BYTES)
+    return [
+      {
+        code: "too_large",
+        where: "configs",
+        message: `the stack's folders are larger than ${MAX_FOLDERS_BYTES / 1_048_576} MiB together`,
+        hint: "put large files into an image or a volume",
+      },
+    ];
+  return mountsOfFolders.flatMap((mounts) => {
+    const problem = folderProblem(mounts[0]?.parts ?? [], contents);
+    return problem === undefined
+      ? []
+      : mounts.map(({ where, name }) => validationError(where, `folder '${name}': ${problem}`));
+  });
+}
+
+function folderProblem(parts: readonly string[], contents: ReadonlyMap<string, string>): string | undefined {
   const data = parts.flatMap((part) => contents.get(part) ?? []);
-  if (data.length < parts.length)
-    return [validationError(where, `folder '${name}': not all of its files were sent with the stack`)];
+  if (data.length < parts.length) return "not all of its files were sent with the stack";
   try {
     decodeFolder(Buffer.concat(data.map((part) => Buffer.from(part, "base64"))));
-    return [];
+    return undefined;
   } catch (error) {
-    return [validationError(where, `folder '${name}': ${reasonOf(error)}`)];
+    return reasonOf(error);
   }
 }
 

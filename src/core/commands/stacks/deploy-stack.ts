@@ -19,6 +19,7 @@ import { backupWarnings, deployWarnings, serviceWarnings, standbyWarnings } from
 import { resolveFolderVolumes } from "../volumes/folder-volumes.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
 import { withStoredImage } from "../images.ts";
+import { checkRequestedSize } from "../limits.ts";
 import { resolvingMissing } from "../restore.ts";
 import { createAddressAllocator } from "../service-address.ts";
 import { assignPublishedPorts } from "../published-ports.ts";
@@ -184,6 +185,7 @@ function resolveStack(
   secrets: readonly IncomingSecret[],
   context: CommandContext,
 ): StackSpec {
+  checkRequestedSize(state, desired);
   const spec = resolveFolderVolumes(state, desired, context.hash);
   const services = spec.services.map((service) => withStoredImage(state, `deploy ${spec.name}`, service));
   return { ...spec, services: resolveSecrets(state, spec.name, services, secrets) };

@@ -1,0 +1,41 @@
+// Runs the read requests that make nodes work for seconds, such as listing backups or measuring volumes. Each caller
+// runs one request of a kind at a time, so a hundred requests at once load a node no more than one does.
+
+import { SerialQueue } from "../core/model/serial-queue.ts";
+import type { Actor } from "./context.ts";
+import type { OpenStreams } from "./open-streams.ts";
+
+type Lane = { readonly queue: SerialQueue; readonly waiting: Map<string, Promise<unknown>> };
+
+export class NodeQueries {
+  readonly #streams: Pick<OpenStreams, "tokenErrorOf">;
+  readonly #lanes = new Map<string, Lane>();
+
+  constructor(streams: Pick<OpenStreams, "tokenErrorOf">) {
+    this.#streams = streams;
+  }
+
+  /**
+   * Runs `query` after the caller's earlier queries of this kind. Waiting requests about the same `subject` share one
+   * run. A request never joins a run that has started, because its result might lack a change that the caller has made.
+   */
+  run<Result>(actor: Actor, kind: string, subject: string, query: () => Promise<Result>): Promise<Result> {
+    const key = `${actor.id} ${kind}`;
+    const lane = this.#lanes.get(key) ?? { queue: new SerialQueue(), waiting: new Map<string, Promise<unknown>>() };
+    this.#lanes.set(key, lane);
+    const result =
+      (lane.waiting.get(subject) as Promise<Result> | undefined) ??
+      lane.queue.run(async () => {
+        lane.waiting.delete(subject);
+        try {
+          const tokenError = this.#streams.tokenErrorOf(actor);
+          if (tokenError !== undefined) throw tokenError;
+          return await query();
+        } finally {
+          if (lane.waiting.size === 0) this.#lanes.delete(key);
+        }
+      });
+    lane.waiting.set(subject, result);
+    return result;
+  }
+}

@@ -1,0 +1,51 @@
+// Handles the API endpoints that show and change the limits of stacks and tokens.
+
+import { stackOfScopes } from "../auth/roles.ts";
+import type * as contract from "../contract/limits.ts";
+import { checkLimitScope, limitSettingsOf, setLimits, sizeOfScope } from "../core/commands/limits.ts";
+import { LIMIT_NAMES, limitOf } from "../core/model/limits.ts";
+import { matchesStack } from "../core/model/stack-name.ts";
+import { type Handlers, mutate } from "./bind.ts";
+import type { ApiDependencies } from "./dependencies.ts";
+import { optionalField } from "./view-helpers.ts";
+
+export function limitHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  return {
+    "GET /v1/limits": ({ query, actor }) => limitsView(deps, query.stack ?? stackOfScopes(actor.scopes)),
+    "PATCH /v1/limits": async ({ query, body, actor }) => {
+      await mutate(deps, actor, "limits.update", setLimits(query.stack, body), query.stack);
+      return limitsView(deps, query.stack);
+    },
+  };
+}
+
+function limitsView({ backend, uploads }: ApiDependencies, scope: string | undefined): contract.LimitsView {
+  checkLimitScope(scope);
+  const { state } = backend.world();
+  const settings = limitSettingsOf(state);
+  const owners = [...state.service.values(), ...state.volume.values(), ...state.image.values()];
+  const scopes = scope === undefined ? new Set(owners.map(({ stack }) => stack)) : [scope];
+  const sizes = [...scopes].map((stack) => ({ stack, size: sizeOfScope(state, stack) }));
+  const isConcerned = (stack: string | undefined): boolean =>
+    scope === undefined || (stack !== undefined && matchesStack(stack, scope));
+  const uploaders = uploads.usage().filter(({ actor }) => isConcerned(stackOfScopes(actor.scopes)));
+  return {
+    limits: LIMIT_NAMES.map((name) => {
+      const users =
+        name === "uploads"
+          ? uploaders.map(({ actor, bytes }) => ({ by: actor.name, used: bytes }))
+          : sizes.map(({ stack, size }) => ({ by: stack, used: size[name] }));
+      const [largest] = users.filter(({ used }) => used > 0).toSorted((a, b) => b.used - a.used);
+      const limit = limitOf(settings, name, scope);
+      return { name, limit, used: largest?.used ?? 0, ...optionalField("usedBy", largest?.by) };
+    }),
+    settings: settings
+      .filter(({ stack }) => stack === undefined || isConcerned(stack))
+      .flatMap(({ stack, values }) =>
+        LIMIT_NAMES.flatMap((name) => {
+          const limit = values[name];
+          return limit === undefined ? [] : [{ ...optionalField("stack", stack), name, limit }];
+        }),
+      ),
+  };
+}

@@ -1,0 +1,140 @@
+// Counts for each token the layers that it has uploaded and that belong to no image yet. It refuses an upload above the
+// token's limit before a byte is read, and deletes the layers when the token ends. The counts are in memory: after a
+// restart, older layers count for nobody, and are deleted after a day like those of any interrupted push.
+
+import { isAllowed, stackOfScopes } from "../auth/roles.ts";
+import { limitSettingsOf } from "../core/commands/limits.ts";
+import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { blobsOf, type ImageBlob } from "../core/model/image.ts";
+import { formatAmount, limitHint, limitOf, LIMITS } from "../core/model/limits.ts";
+import { UPLOAD_RETENTION_MS } from "../images/blob-store.ts";
+import type { Backend } from "./backend.ts";
+import type { Actor } from "./context.ts";
+import type { ApiOptions } from "./dependencies.ts";
+import type { OpenStreams } from "./open-streams.ts";
+
+const CHECK_INTERVAL_MS = 5_000;
+/** Each file counts as at least this much, so that small files cannot use up the disk's inodes. */
+const MIN_FILE_BYTES = 1024 * 1024;
+
+type PendingFile = { readonly bytes: number; readonly atMs: number };
+type Uploader = { readonly actor: Actor; readonly files: Map<string, PendingFile> };
+
+export class UploadQuotas {
+  readonly #backend: Pick<Backend, "world" | "nowMs" | "blobs">;
+  readonly #streams: Pick<OpenStreams, "tokenErrorOf">;
+  readonly #options: Pick<ApiOptions, "clock" | "log">;
+  readonly #uploaders = new Map<string, Uploader>();
+  #isCheckScheduled = false;
+
+  constructor(
+    backend: Pick<Backend, "world" | "nowMs" | "blobs">,
+    streams: Pick<OpenStreams, "tokenErrorOf">,
+    options: Pick<ApiOptions, "clock" | "log">,
+  ) {
+    this.#backend = backend;
+    this.#streams = streams;
+    this.#options = options;
+  }
+
+  /** Runs an upload. It counts with its declared size while it runs, and then with the bytes that were stored. */
+  async run(actor: Actor, blob: ImageBlob, upload: () => Promise<void>): Promise<void> {
+    this.#checkLimit(actor, blob);
+    const { files } = this.#uploaderOf(actor);
+    const running = { bytes: blob.sizeBytes, atMs: this.#backend.nowMs() };
+    // A second request for a running upload is refused by the store, and must not change what the first one counts.
+    if (this.#backend.blobs.isReceiving(blob.digest)) return await upload();
+    files.set(blob.digest, running);
+    try {
+      await upload();
+    } finally {
+      const bytes = await this.#backend.blobs.storedBytes(blob.digest);
+      if (files.get(blob.digest) === running) this.#record(actor, blob.digest, bytes);
+    }
+  }
+
+  /** Counts stored layers that a push relies on, because they are kept for it even if their image is removed. */
+  async relyOn(actor: Actor, digests: readonly string[]): Promise<void> {
+    const { blobs } = this.#backend;
+    for (const digest of new Set(digests)) {
+      const bytes = await blobs.sizeOf(digest);
+      if (bytes !== undefined && !blobs.isReceiving(digest)) this.#record(actor, digest, bytes);
+    }
+  }
+
+  /** Stops counting layers that have become part of an image. */
+  release(blobs: readonly ImageBlob[]): void {
+    for (const { files } of this.#uploaders.values())
+      for (const { digest } of blobs) if (!this.#backend.blobs.isReceiving(digest)) files.delete(digest);
+  }
+
+  usage(): readonly { readonly actor: Actor; readonly bytes: number }[] {
+    return [...this.#uploaders.values()].map(({ actor, files }) => ({ actor, bytes: this.#pendingBytes(files) }));
+  }
+
+  /** Admins have no limit, because they could raise it. */
+  #checkLimit(actor: Actor, { digest, sizeBytes }: ImageBlob): void {
+    if (isAllowed(actor.scopes, "api:admin")) return;
+    const stack = stackOfScopes(actor.scopes);
+    const limit = limitOf(limitSettingsOf(this.#backend.world().state), "uploads", stack);
+    const others = [...(this.#uploaders.get(actor.id)?.files ?? [])].filter(([other]) => other !== digest);
+    const bytes = this.#pendingBytes(others) + Math.max(sizeBytes, MIN_FILE_BYTES);
+    if (bytes <= limit) return;
+    throw new DavitError(
+      "too_large",
+      `the token '${actor.name}' would have ${formatAmount("uploads", bytes)} ${LIMITS.uploads.noun}, and the limit is ${formatAmount("uploads", limit)}`,
+      { hint: limitHint("uploads", bytes, stack) },
+    );
+  }
+
+  #pendingBytes(files: Iterable<readonly [string, PendingFile]>): number {
+    const inImages = this.#digestsInImages();
+    return [...files]
+      .filter(([digest]) => !inImages.has(digest) || this.#backend.blobs.isReceiving(digest))
+      .reduce((sum, [, { bytes }]) => sum + Math.max(bytes, MIN_FILE_BYTES), 0);
+  }
+
+  #digestsInImages(): ReadonlySet<string> {
+    return new Set([...this.#backend.world().state.image.values()].flatMap(blobsOf).map(({ digest }) => digest));
+  }
+
+  #record(actor: Actor, digest: string, bytes: number | undefined): void {
+    const { files } = this.#uploaderOf(actor);
+    if (bytes === undefined) files.delete(digest);
+    else files.set(digest, { bytes, atMs: this.#backend.nowMs() });
+  }
+
+  #uploaderOf(actor: Actor): Uploader {
+    const uploader = this.#uploaders.get(actor.id) ?? { actor, files: new Map() };
+    this.#uploaders.set(actor.id, uploader);
+    if (!this.#isCheckScheduled) this.#scheduleCheck();
+    return uploader;
+  }
+
+  #scheduleCheck(): void {
+    this.#isCheckScheduled = this.#uploaders.size > 0;
+    if (!this.#isCheckScheduled) return;
+    const { clock, log } = this.#options;
+    clock.after(CHECK_INTERVAL_MS, () => {
+      this.#dropEndedUploads()
+        .catch((error: unknown) => log.warn("cannot delete the uploads of a token", { reason: reasonOf(error) }))
+        .finally(() => this.#scheduleCheck());
+    });
+  }
+
+  /** Deletes the files of tokens that have ended, unless an image or another push needs them. */
+  async #dropEndedUploads(): Promise<void> {
+    const { blobs } = this.#backend;
+    for (const [id, { actor, files }] of this.#uploaders) {
+      const hasEnded = this.#streams.tokenErrorOf(actor) !== undefined;
+      for (const [digest, { atMs }] of files) {
+        const isExpired = this.#backend.nowMs() - atMs > UPLOAD_RETENTION_MS;
+        if (blobs.isReceiving(digest) || !(hasEnded || isExpired)) continue;
+        files.delete(digest);
+        const isWanted = [...this.#uploaders.values()].some((other) => other.files.has(digest));
+        if (hasEnded && !isWanted && !this.#digestsInImages().has(digest)) await blobs.discard(digest);
+      }
+      if (files.size === 0) this.#uploaders.delete(id);
+    }
+  }
+}

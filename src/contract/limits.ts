@@ -1,0 +1,46 @@
+// Defines the API schemas and endpoints for the limits of stacks and tokens.
+
+import { z } from "@hono/zod-openapi";
+import { LIMIT_NAMES, type LimitName } from "./constants.ts";
+import { endpoint } from "./endpoint.ts";
+import { shortText } from "./fields.ts";
+import type { Infer } from "./infer.ts";
+import { integer, optional, text } from "./response-fields.ts";
+
+const limitsSchema = z
+  .object({
+    limits: z.array(
+      z.object({
+        name: z.enum(LIMIT_NAMES),
+        /** A count, or bytes. */
+        limit: integer,
+        /** What the requested stack uses. For a request without a stack, the most that any stack or token uses. */
+        used: integer,
+        /** The stack, or for `uploads` the token, that uses this much. */
+        usedBy: optional(text),
+      }),
+    ),
+    /** The limits that an admin has set and that concern the request. Without `stack`, they are for all stacks. */
+    settings: z.array(z.object({ stack: optional(text), name: z.enum(LIMIT_NAMES), limit: integer })),
+  })
+  .openapi("Limits");
+export type LimitsView = Infer<typeof limitsSchema>;
+
+const query = z.strictObject({ stack: optional(shortText.openapi({ description: "a stack's name, or a pattern" })) });
+const newLimit = optional(z.union([z.int().min(0), z.null()]));
+const newLimits = Object.fromEntries(LIMIT_NAMES.map((name) => [name, newLimit])) as Record<LimitName, typeof newLimit>;
+
+export const getLimits = endpoint("GET /v1/limits", {
+  summary: "The limits of a stack or of all stacks, and how much is used",
+  access: "read",
+  query,
+  answer: limitsSchema,
+});
+
+export const updateLimits = endpoint("PATCH /v1/limits", {
+  summary: "Changes the limits of a stack or of all stacks. Null removes a setting",
+  access: "admin",
+  query,
+  body: z.strictObject(newLimits).openapi("LimitsChange"),
+  answer: limitsSchema,
+});

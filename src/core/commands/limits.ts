@@ -1,0 +1,141 @@
+// Enforces the limits of stacks, and defines the command that changes them. A change is refused only if it makes a
+// quantity grow and leaves it above its limit. So a stack that is above a limit still runs, deploys and shrinks. Pure.
+
+import { clusterOf } from "../facts/nodes.ts";
+import { MEASURED_KINDS, type MeasuredState, measureStacks, type StackSize, taskCountOf } from "../facts/stack-size.ts";
+import { deepEqual } from "../model/canonical.ts";
+import { DavitError } from "../model/errors.ts";
+import {
+  formatAmount,
+  historyLimitOf,
+  LIMIT_NAMES,
+  limitHint,
+  type LimitName,
+  limitOf,
+  LIMITS,
+  type LimitSetting,
+  type LimitValues,
+} from "../model/limits.ts";
+import type { Change } from "../model/records.ts";
+import type { StackSpec } from "../model/service-spec.ts";
+import { isStackPattern, matchesStack, STACK_NAME_RULE } from "../model/stack-name.ts";
+import { applyChanges, emptyState, type State } from "../model/world.ts";
+import { ChangeSet } from "./change-set.ts";
+import { type Command, unchanged } from "./command.ts";
+
+export function limitSettingsOf({ cluster }: Pick<State, "cluster">): readonly LimitSetting[] {
+  const [record] = cluster.values();
+  return record?.limits ?? [];
+}
+
+/** Measures a stack, or all stacks of a pattern together. Without `scope`, measures what belongs to no stack. */
+export function sizeOfScope(state: MeasuredState, scope: string | undefined): StackSize {
+  return measureStacks(state, (stack) => (scope === undefined ? stack === undefined : matchesStack(scope, stack)));
+}
+
+/**
+ * Makes a command throw `too_large` if it takes a stack past a limit. With `pattern`, checks the sum of the pattern's
+ * stacks instead, because a token with a pattern can create any number of stacks.
+ */
+export function withinLimits<Result>(command: Command<Result>, pattern?: string): Command<Result> {
+  return (state, context) => {
+    const outcome = command(state, context);
+    const stacks = new Set(outcome.changes.flatMap(stacksThatMayGrow));
+    if (stacks.size === 0) return outcome;
+    const next = measuredStateAfter(state, outcome.changes);
+    for (const scope of pattern === undefined ? stacks : [pattern]) checkGrowth(state, scope, sizeOfScope(next, scope));
+    return outcome;
+  };
+}
+
+/** Refuses a specification that exceeds a limit by itself. It only counts, so it runs before all other checks. */
+export function checkRequestedSize(state: State, { name, services }: StackSpec): void {
+  checkGrowth(state, name, {
+    tasks: services.reduce((count, { mode }) => count + taskCountOf(mode, state), 0),
+    ports: services.reduce((count, { template }) => count + template.ports.length, 0),
+  });
+}
+
+function checkGrowth(state: State, scope: string | undefined, next: Partial<StackSize>): void {
+  const settings = limitSettingsOf(state);
+  const exceeds = (name: keyof StackSize, limit: number): boolean => {
+    const amount = next[name] ?? 0;
+    return amount > limit && amount > sizeOfScope(state, scope)[name];
+  };
+  const refusal = (amount: string, limit: string, hint: string): DavitError =>
+    new DavitError("too_large", `${describeScope(scope)} would have ${amount}, and the limit is ${limit}`, { hint });
+  for (const name of LIMIT_NAMES) {
+    const limit = limitOf(settings, name, scope);
+    if (name === "uploads" || !exceeds(name, limit)) continue;
+    const amount = next[name] ?? 0;
+    const hint = limitHint(name, amount, scope);
+    throw refusal(`${formatAmount(name, amount)} ${LIMITS[name].noun}`, formatAmount(name, limit), hint);
+  }
+  const historyLimit = historyLimitOf(settings, scope);
+  if (exceeds("history", historyLimit))
+    throw refusal(
+      `${formatAmount("specifications", next.history ?? 0)} of stored versions`,
+      formatAmount("specifications", historyLimit),
+      "remove services with large earlier versions, or unused images. An admin raises this limit together with --specifications of davit limits",
+    );
+}
+
+function describeScope(scope: string | undefined): string {
+  if (scope === undefined) return "the objects that belong to no stack";
+  return scope.endsWith("*") ? `the stacks ${scope} together` : `stack ${scope}`;
+}
+
+/** Configs and the values of secrets are written only together with a record that names their stack. */
+function stacksThatMayGrow(change: Change): readonly (string | undefined)[] {
+  if (change.op !== "put") return [];
+  const { kind, record } = change;
+  if (kind === "serviceVersion") return [record.spec.stack];
+  const hasStack =
+    kind === "service" || kind === "volume" || kind === "network" || kind === "secret" || kind === "image";
+  return hasStack ? [record.stack] : [];
+}
+
+/** Copies only the measured records, because a large cluster has many more tasks. */
+function measuredStateAfter(state: State, changes: readonly Change[]): MeasuredState {
+  const copies = Object.fromEntries(MEASURED_KINDS.map((kind) => [kind, new Map<string, unknown>(state[kind])]));
+  const next = { ...emptyState(), ...copies };
+  applyChanges(next, changes);
+  return { ...next, node: state.node };
+}
+
+/** Sets limits for a stack or a pattern, or without `stack` for all stacks. Null removes a setting. */
+export function setLimits(
+  stack: string | undefined,
+  patch: { readonly [Name in LimitName]?: number | null },
+): Command<undefined> {
+  return (state) => {
+    checkLimitScope(stack);
+    const { limits: settings = [], ...cluster } = clusterOf(state);
+    const before = settings.find((setting) => setting.stack === stack)?.values ?? {};
+    const values: LimitValues = Object.fromEntries(
+      Object.entries({ ...before, ...patch }).filter(([, value]) => value !== null),
+    );
+    if (deepEqual(before, values)) return unchanged(undefined);
+    const own = Object.keys(values).length === 0 ? [] : [{ ...(stack === undefined ? {} : { stack }), values }];
+    const limits = [...settings.filter((setting) => setting.stack !== stack), ...own];
+    const changeSet = new ChangeSet();
+    changeSet.change({ op: "put", kind: "cluster", record: limits.length === 0 ? cluster : { ...cluster, limits } });
+    const changed = LIMIT_NAMES.filter((name) => before[name] !== values[name]).map(
+      (name) => `${name} ${formatAmount(name, limitOf(limits, name, stack))}`,
+    );
+    changeSet.event({
+      type: "cluster.limits_changed",
+      subject: { kind: "cluster", id: cluster.id, name: cluster.name },
+      message: `limits of ${stack === undefined ? "all stacks" : describeScope(stack)} changed: ${changed.join(", ")}`,
+    });
+    return changeSet.finish(undefined);
+  };
+}
+
+/** Throws `invalid_input` unless `scope` is absent, a stack's name, or the start of a name followed by `*`. */
+export function checkLimitScope(scope: string | undefined): void {
+  if (scope === undefined || isStackPattern(scope)) return;
+  throw new DavitError("invalid_input", `'${scope}' is neither a stack's name nor a pattern such as shop-pr*`, {
+    hint: STACK_NAME_RULE,
+  });
+}

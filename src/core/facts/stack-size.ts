@@ -1,0 +1,124 @@
+// Measures the quantities of a stack that have a limit. The result depends only on what users have asked for, not on
+// what runs at the moment, so stopping, sleeping or losing a node changes nothing. Pure.
+
+import { mountedConfigs } from "../assignments/assignments.ts";
+import { blobsOf, totalBytes } from "../model/image.ts";
+import type { LimitName } from "../model/limits.ts";
+import type { ServiceVersion, Volume } from "../model/records.ts";
+import { secretValuesOf } from "../model/secret.ts";
+import type { ServiceMode } from "../model/service-spec.ts";
+import { type State, versionKey } from "../model/world.ts";
+import { jsonBytes } from "../protocol/sizes.ts";
+
+/** The kinds of records that count. */
+export const MEASURED_KINDS = [
+  "service",
+  "serviceVersion",
+  "volume",
+  "network",
+  "secret",
+  "secretValue",
+  "configFile",
+  "image",
+] as const;
+export type MeasuredState = Pick<State, (typeof MEASURED_KINDS)[number] | "node">;
+
+/** `history` is the size of all stored versions with their configs and secrets, and of the records of images. */
+export type StackSize = Readonly<Record<Exclude<LimitName, "uploads"> | "history", number>>;
+/** Selects stacks by name. Shared secrets, shared images and some volumes belong to no stack. */
+export type StackSelector = (stack: string | undefined) => boolean;
+
+/** Sizes are rounded up to this, so that small records are not free and a longer image tag is rarely growth. */
+const BLOCK_BYTES = 1024;
+/** The size of the record of an image with the most layers. Every image counts as much, which limits their number. */
+const IMAGE_RECORD_BYTES = 32 * 1024;
+
+/** Records are immutable, so each is serialised only once. */
+const knownSizes = new WeakMap<object, number>();
+
+/** Measures the selected stacks together. */
+export function measureStacks(state: MeasuredState, isSelected: StackSelector): StackSize {
+  const selected = <Item extends { readonly stack?: string }>(items: ReadonlyMap<string, Item>): readonly Item[] =>
+    [...items.values()].filter(({ stack }) => isSelected(stack));
+  // The containers of `davit run` end with their connection, and the number of connections has its own limit.
+  const services = selected(state.service).flatMap(({ id, version, mode, oneOffOf }) => {
+    const current = state.serviceVersion.get(versionKey(id, version));
+    return current === undefined || oneOffOf !== undefined ? [] : [{ ...current, tasks: taskCountOf(mode, state) }];
+  });
+  // Data that an import or a restore has replaced does not count, so that no limit can prevent a recovery.
+  const volumes = selected(state.volume).filter(({ originalName }) => originalName === undefined);
+  const copiesOf = volumeCopies(volumes, services);
+  const secrets = selected(state.secret);
+  const images = selected(state.image);
+  const versions = [...state.serviceVersion.values()].filter(({ spec }) => isSelected(spec.stack));
+  const ownValues = secrets.map(({ value }) => value);
+  const blobs = new Map(images.flatMap(blobsOf).map((blob) => [blob.digest, blob]));
+  return {
+    tasks: sum(services, ({ tasks }) => tasks),
+    ports: sum(services, ({ spec }) => spec.template.ports.length),
+    volumes: sum(volumes, copiesOf),
+    // Each task is sent to its node with a copy of the template.
+    specifications:
+      sum(services, ({ spec, tasks }) => sizeOf(spec) + (tasks - 1) * sizeOf(spec.template)) +
+      sum(volumes, (volume) => copiesOf(volume) * sizeOf(volume)) +
+      sum([...selected(state.network), ...secrets], sizeOf) +
+      sizeOfRecords(state.secretValue, ownValues) +
+      sizeOfRecords(state.configFile, configsOf(services, volumes)),
+    images: totalBytes([...blobs.values()]),
+    history:
+      sum(versions, ({ spec }) => sizeOf(spec)) +
+      sizeOfRecords(state.secretValue, secretValuesOf(versions.map(({ spec }) => spec.template.container))) +
+      sizeOfRecords(state.configFile, configsOf(versions, [])) +
+      images.length * IMAGE_RECORD_BYTES,
+  };
+}
+
+/** A service without replicas counts as one task, because the planner has work with it too. */
+export function taskCountOf(mode: ServiceMode, { node }: Pick<State, "node">): number {
+  switch (mode.kind) {
+    case "replicated":
+      return Math.max(1, mode.replicas);
+    case "replicated-job":
+      return Math.max(1, mode.concurrency > 0 ? mode.concurrency : mode.completions);
+    case "global":
+    case "global-job":
+      return Math.max(1, node.size);
+  }
+}
+
+/** The template of per-replica volumes also stands for the volumes that the planner has yet to create from it. */
+function volumeCopies(
+  volumes: readonly Volume[],
+  services: readonly (ServiceVersion & { readonly tasks: number })[],
+): (volume: Volume) => number {
+  const wanted = new Map<string, number>();
+  for (const { spec, tasks } of services)
+    for (const mount of spec.template.container.mounts)
+      if (mount.kind === "volume") wanted.set(mount.volume, Math.max(tasks, wanted.get(mount.volume) ?? 0));
+  const created = Map.groupBy(volumes, ({ replica }) => replica?.templateName);
+  return ({ name, perReplica }) =>
+    perReplica === true ? 1 + Math.max(0, (wanted.get(name) ?? 0) - (created.get(name)?.length ?? 0)) : 1;
+}
+
+function configsOf(versions: readonly ServiceVersion[], volumes: readonly Volume[]): ReadonlySet<string> {
+  const initialFiles = volumes.map(({ folder }) => ({ parts: folder?.parts ?? [] }));
+  const templates = versions.map(({ spec }) => spec.template);
+  return mountedConfigs([...templates, { container: { mounts: [] }, volumes: initialFiles }]);
+}
+
+function sizeOfRecords(records: ReadonlyMap<string, object>, ids: Iterable<string>): number {
+  return sum(
+    [...ids].flatMap((id) => records.get(id) ?? []),
+    sizeOf,
+  );
+}
+
+function sizeOf(record: object): number {
+  const bytes = knownSizes.get(record) ?? Math.ceil(jsonBytes(record) / BLOCK_BYTES) * BLOCK_BYTES;
+  knownSizes.set(record, bytes);
+  return bytes;
+}
+
+function sum<Item>(items: readonly Item[], amountOf: (item: Item) => number): number {
+  return items.reduce((total, item) => total + amountOf(item), 0);
+}

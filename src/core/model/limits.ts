@@ -1,0 +1,86 @@
+// Defines the limits that keep one stack or token from filling the coordinator's memory and disk, and finds the value
+// that applies to a stack. Pure.
+
+import type { LimitName } from "../../contract/constants.ts";
+import { matchesStack } from "./stack-name.ts";
+
+export { LIMIT_NAMES, type LimitName } from "../../contract/constants.ts";
+
+const MIB = 1024 ** 2;
+const GIB = 1024 ** 3;
+
+type Limit = {
+  readonly standard: number;
+  readonly unit: "count" | "bytes";
+  /** What is counted. It follows an amount in messages. */
+  readonly noun: string;
+  /** How a user gets below the limit. */
+  readonly remedy: string;
+};
+
+export const LIMITS: Readonly<Record<LimitName, Limit>> = {
+  /** Ten nodes have addresses for about this many containers. */
+  tasks: { standard: 2_500, unit: "count", noun: "tasks", remedy: "use fewer replicas" },
+  /** Five services with the most ports that a service can have. */
+  ports: {
+    standard: 5_000,
+    unit: "count",
+    noun: "published ports",
+    remedy: "use network_mode: host for a service with large port ranges",
+  },
+  /** As many as one request can declare. */
+  volumes: { standard: 1_000, unit: "count", noun: "volumes", remedy: "remove unused volumes (davit volume ls)" },
+  /** As much as one request can carry. */
+  specifications: {
+    standard: 16 * MIB,
+    unit: "bytes",
+    noun: "of specifications",
+    remedy: "move large values and files into an image or a volume",
+  },
+  /** Ten versions of an image of 5 GiB that share no layer. */
+  images: { standard: 50 * GIB, unit: "bytes", noun: "of images", remedy: "remove images (davit image ls)" },
+  /** This limit counts for each token. A push needs room for all its new layers at once. */
+  uploads: {
+    standard: 20 * GIB,
+    unit: "bytes",
+    noun: "of uploaded layers that belong to no image",
+    remedy: "finish the interrupted pushes, wait a day until their layers are deleted, or revoke the token",
+  },
+};
+
+export type LimitValues = { readonly [Name in LimitName]?: number };
+/** The limits that an admin has set. `stack` is a name or a pattern. Without it, they apply to all stacks. */
+export type LimitSetting = { readonly stack?: string; readonly values: LimitValues };
+
+/** Returns the setting for the stack itself, else for the longest pattern that covers it, else for all stacks. */
+export function limitOf(settings: readonly LimitSetting[], name: LimitName, stack: string | undefined): number {
+  const rankOf = (setting: LimitSetting): number =>
+    setting.stack === stack ? Number.MAX_SAFE_INTEGER : (setting.stack?.length ?? 0);
+  const [closest] = settings
+    .filter(({ values }) => values[name] !== undefined)
+    .filter((setting) => setting.stack === undefined || matchesStack(setting.stack, stack))
+    .toSorted((a, b) => rankOf(b) - rankOf(a));
+  return closest?.values[name] ?? LIMITS[name].standard;
+}
+
+/**
+ * Returns the limit for a stack's stored versions. It leaves room for all versions of a stack that is at the limit of
+ * its specifications, and is never lower than the default.
+ */
+export function historyLimitOf(settings: readonly LimitSetting[], stack: string | undefined): number {
+  return 12 * Math.max(limitOf(settings, "specifications", stack), LIMITS.specifications.standard);
+}
+
+/** Formats an amount like "2500" or "16.1 MiB". Rounds up, so that an excess never looks equal to its limit. */
+export function formatAmount(name: LimitName, amount: number): string {
+  if (LIMITS[name].unit === "count") return String(amount);
+  const [unit, bytes] = amount >= GIB ? ["GiB", GIB] : amount >= MIB ? ["MiB", MIB] : ["KiB", 1024];
+  return `${Math.ceil((amount / bytes) * 10) / 10} ${unit}`;
+}
+
+/** Tells the user what to do about an amount that exceeds its limit. The command in it suggests twice that amount. */
+export function limitHint(name: LimitName, amount: number, stack: string | undefined): string {
+  const value = formatAmount(name, 2 * amount).replace(" ", "");
+  const scope = stack === undefined ? "" : ` --stack ${stack.endsWith("*") ? `'${stack}'` : stack}`;
+  return `${LIMITS[name].remedy}, or ask an admin to raise the limit: davit limits${scope} --${name} ${value}`;
+}

@@ -1,0 +1,61 @@
+// Tests that read requests cannot use up the nodes' streams, and that a viewer makes davit install nothing.
+
+import { expect, test } from "vitest";
+import type { Actor } from "../../src/api/context.ts";
+import { NodeStreamLimits } from "../../src/api/limits.ts";
+import { NodeQueries } from "../../src/api/node-queries.ts";
+import { scopesOfRole } from "../../src/auth/roles.ts";
+import { asId } from "../../src/core/model/ids.ts";
+import type { Role } from "../../src/core/model/records.ts";
+import { settle } from "../fakes/fake-clock.ts";
+import { serviceOf, stackOf, volumeOf } from "../fakes/stacks.ts";
+import { deploy, refusal, serve } from "./serving.ts";
+
+function actorOf(name: string, role: Role = "viewer"): Actor {
+  return { id: asId<"token">(name), name, scopes: scopesOfRole(role) };
+}
+
+test("a hundred requests of one caller share one run after the running one, and do not delay another caller", async () => {
+  const queries = new NodeQueries({ tokenErrorOf: () => undefined });
+  const first = Promise.withResolvers<void>();
+  let runs = 0;
+  const query = async (): Promise<number> => {
+    const run = ++runs;
+    await first.promise;
+    return run;
+  };
+  const running = queries.run(actorOf("ann"), "sizes", "", query);
+  await settle();
+  const waiting = Array.from({ length: 100 }, () => queries.run(actorOf("ann"), "sizes", "", query));
+  const otherSubject = queries.run(actorOf("ann"), "sizes", "data", query);
+  expect(await queries.run(actorOf("bob"), "sizes", "", async () => "at once")).toBe("at once");
+  expect(runs).toBe(1);
+  first.resolve();
+  expect([await running, ...new Set(await Promise.all(waiting)), await otherSubject]).toEqual([1, 2, 3]);
+});
+
+test("all viewers together leave streams on a node for deployers", () => {
+  const limits = new NodeStreamLimits();
+  const node = { id: "n1", name: "n1" };
+  for (let stream = 0; stream < 40; stream++) limits.acquire(actorOf(`viewer ${stream % 2}`), node);
+  expect(() => limits.acquire(actorOf("viewer 3"), node)).toThrow("viewers on n1 already has 40 open");
+  for (let stream = 0; stream < 16; stream++) limits.acquire(actorOf("ci", "deployer"), node);
+});
+
+test("a viewer lists backups without installing restic, and cannot send their password to another node", async () => {
+  const { client, clientOf, backend } = await serve();
+  for (const name of ["n1", "n2"]) backend.model.node(name);
+  const volume = { ...volumeOf("shop", "shop_data"), backup: { repository: "/mnt/nas" } };
+  const db = serviceOf("shop", "db", { replicas: 1, volume: "shop_data" });
+  await deploy(client, { ...stackOf("shop", [db]), volumes: [volume] });
+  backend.run(3_000);
+  const installs: boolean[] = [];
+  backend.volumeSnapshots = async (_volume, _node, { mayInstall }) => (installs.push(mayInstall), []);
+  const viewer = await clientOf("viewer");
+  const ref = "shop_data";
+  const node = (await client("GET /v1/volumes/{ref}", { ref })).nodes.includes("n1") ? "n2" : "n1";
+  await viewer("GET /v1/volumes/{ref}/snapshots", { ref });
+  expect((await refusal(viewer("GET /v1/volumes/{ref}/snapshots", { ref, node }))).code).toBe("forbidden");
+  await client("GET /v1/volumes/{ref}/snapshots", { ref, node });
+  expect(installs).toEqual([false, true]);
+});

@@ -1,0 +1,165 @@
+// Tests the limits of stacks through the API: what is refused, what a stack above a limit may still do, and how an admin
+// changes a limit.
+
+import { createHash } from "node:crypto";
+import { describe, expect, test } from "vitest";
+import type { DavitClient } from "../../src/client/types.ts";
+import { asId } from "../../src/core/model/ids.ts";
+import type { PortSpec, ServiceSpec, StackSpec } from "../../src/core/model/service-spec.ts";
+import { serviceOf, stackOf, volumeOf, withPerReplicaVolumes } from "../fakes/stacks.ts";
+import { deploy, refusal, serve } from "./serving.ts";
+
+const MIB = 1024 * 1024;
+
+function shop(replicas: number, image = "web:v1"): StackSpec {
+  return stackOf("shop", [serviceOf("shop", "web", { replicas, image })]);
+}
+
+function largeValues(mebibytes: number): Record<string, string> {
+  return Object.fromEntries(Array.from({ length: mebibytes * 8 }, (_, at) => [`V${at}`, "x".repeat(MIB / 8 - 100)]));
+}
+
+function withPorts(name: string, from: number, count: number): ServiceSpec {
+  const ports = Array.from({ length: count }, (_, at): PortSpec => ({
+    target: at + 1,
+    published: { from: from + at, to: from + at },
+    protocol: "tcp",
+    mode: "ingress",
+  }));
+  return serviceOf("shop", name, { replicas: 1, template: { ports } });
+}
+
+function scale(client: DavitClient, replicas: number): Promise<unknown> {
+  return client("POST /v1/services/{ref}/scale", { ref: "shop_web", body: { replicas } });
+}
+
+describe("a change that takes a stack past a limit", () => {
+  test("too many tasks are refused in a deployment, a dry run and a scale, with the command that raises the limit", async () => {
+    const { client } = await serve();
+    await deploy(client, shop(2_500));
+    const expected = {
+      code: "too_large",
+      message: "stack shop would have 2501 tasks, and the limit is 2500",
+      hint: expect.stringContaining("davit limits --stack shop --tasks 5002"),
+    };
+    expect(await refusal(deploy(client, shop(2_501)))).toMatchObject(expected);
+    expect(await refusal(deploy(client, shop(2_501), { dryRun: true }))).toMatchObject(expected);
+    expect(await refusal(scale(client, 2_501))).toMatchObject(expected);
+    expect((await client("GET /v1/services"))[0]?.desired).toBe(2_500);
+  });
+
+  test("partial deployments cannot add up to more ports than the limit", async () => {
+    const { client } = await serve();
+    await client("PATCH /v1/limits", { body: { ports: 15 } });
+    await deploy(client, stackOf("shop", [withPorts("a", 10_000, 10)]));
+    const body = stackOf("shop", [withPorts("b", 11_000, 10)]);
+    const error = await refusal(client("PUT /v1/stacks/{name}", { name: "shop", body, partial: true, dryRun: true }));
+    expect(error.message).toBe("stack shop would have 20 published ports, and the limit is 15");
+  });
+
+  test("a specification above a limit is refused before its other errors are looked for", async () => {
+    const { client } = await serve();
+    await client("PATCH /v1/limits", { body: { ports: 15 } });
+    const samePortsTwice = stackOf("shop", [withPorts("a", 10_000, 10), withPorts("b", 10_000, 10)]);
+    expect((await refusal(deploy(client, samePortsTwice))).code).toBe("too_large");
+  });
+
+  test.each([
+    ["name their stack", true, "stack shop"],
+    ["name no stack", false, "the objects that belong to no stack"],
+  ])(
+    "volumes that earlier deployments left behind count with their labels if they %s",
+    async (_, hasStack, subject) => {
+      const { client } = await serve();
+      await client("PATCH /v1/limits", { body: { specifications: 1.5 * MIB } });
+      const withVolume = (name: string): StackSpec => {
+        const { stack: _stack, ...volume } = { ...volumeOf("shop", name), labels: largeValues(1) };
+        return { ...shop(1), volumes: [hasStack ? { ...volume, stack: "shop" } : volume] };
+      };
+      await deploy(client, withVolume("first"));
+      expect((await refusal(deploy(client, withVolume("second")))).message).toMatch(
+        new RegExp(`^${subject} would have 2[.\\d]* MiB of specifications, and the limit is 1.5 MiB$`),
+      );
+    },
+  );
+
+  test("a large service counts once for each replica, because each task is sent with its settings", async () => {
+    const { client } = await serve();
+    await deploy(client, stackOf("shop", [serviceOf("shop", "web", { env: largeValues(1) })]));
+    expect((await refusal(scale(client, 17))).message).toMatch(/MiB of specifications, and the limit is 16 MiB$/);
+  });
+
+  test("volumes for each replica count before the planner has created them", async () => {
+    const { client } = await serve();
+    const service = withPerReplicaVolumes(serviceOf("shop", "web", { replicas: 1_000, volume: "shop_data" }));
+    const error = await refusal(deploy(client, stackOf("shop", [service])));
+    expect(error.message).toBe("stack shop would have 1001 volumes, and the limit is 1000");
+  });
+
+  test("earlier versions of services cannot grow without end", async () => {
+    const { client, backend } = await serve();
+    await deploy(client, shop(1));
+    const { serviceVersion } = backend.model.state;
+    const [first] = serviceVersion.values();
+    if (first === undefined) throw new Error("the service has no version");
+    const spec = { ...first.spec, labels: largeValues(1) };
+    for (let version = 100; version < 300; version++) {
+      const id = `removed/${version}`;
+      serviceVersion.set(id, { ...first, id, serviceId: asId<"service">("removed"), version, spec });
+    }
+    const error = await refusal(deploy(client, shop(1, "web:v2")));
+    expect(error.message).toMatch(/^stack shop would have [\d.]+ MiB of stored versions, and the limit is 192 MiB$/);
+    await client("DELETE /v1/stacks/{name}", { name: "shop" });
+  });
+
+  test("a folder that repeats a part is refused before its parts are joined", async () => {
+    const { client } = await serve();
+    const bytes = Buffer.alloc(400_000, "x");
+    const config = { id: createHash("sha256").update(bytes).digest("hex"), data: bytes.toString("base64") };
+    const web = serviceOf("shop", "web");
+    const mounts = [
+      { kind: "folder", name: "site", target: "/site", parts: Array<string>(1_000).fill(config.id) },
+    ] as const;
+    const service = { ...web, template: { ...web.template, container: { ...web.template.container, mounts } } };
+    const error = await refusal(deploy(client, { ...stackOf("shop", [service]), configs: [config] }, { dryRun: true }));
+    expect(error.message).toContain("the stack's folders are larger than 16 MiB together");
+  });
+});
+
+test("a stack above a limit deploys again, updates, stops, starts and shrinks, but does not grow", async () => {
+  const { client } = await serve();
+  await deploy(client, shop(10));
+  await client("PATCH /v1/limits", { body: { tasks: 2, specifications: 1_024 } });
+  await deploy(client, shop(10));
+  await deploy(client, shop(10, "web:v10"));
+  await client("POST /v1/services/{ref}/stop", { ref: "shop_web" });
+  await client("POST /v1/services/{ref}/start", { ref: "shop_web" });
+  await client("POST /v1/services/{ref}/rollback", { ref: "shop_web", body: {} });
+  await scale(client, 5);
+  expect((await refusal(scale(client, 6))).message).toBe("stack shop would have 6 tasks, and the limit is 2");
+});
+
+describe("changing limits", () => {
+  test("a stack's own setting wins over a pattern's, which wins over that for all stacks", async () => {
+    const { client } = await serve();
+    const limitOf = async (stack: string) => (await client("GET /v1/limits", { stack })).limits[0]?.limit;
+    await client("PATCH /v1/limits", { stack: "shop", body: { tasks: 3 } });
+    await client("PATCH /v1/limits", { stack: "shop*", body: { tasks: 2 } });
+    await client("PATCH /v1/limits", { body: { tasks: 1 } });
+    expect([await limitOf("shop"), await limitOf("shop-pr1"), await limitOf("blog")]).toEqual([3, 2, 1]);
+    await deploy(client, shop(3));
+    expect((await client("GET /v1/limits")).limits[0]).toEqual({ name: "tasks", limit: 1, used: 3, usedBy: "shop" });
+    for (const query of [{ stack: "shop" }, { stack: "shop*" }, {}])
+      await client("PATCH /v1/limits", { ...query, body: { tasks: null } });
+    expect(await limitOf("shop")).toBe(2_500);
+    expect((await client("GET /v1/limits")).settings).toEqual([]);
+  });
+
+  test("only an admin changes a limit, and only for a valid name", async () => {
+    const { client, clientOf } = await serve();
+    const deployer = await clientOf("deployer", "shop");
+    const body = { tasks: 9_000 };
+    expect((await refusal(deployer("PATCH /v1/limits", { stack: "shop", body }))).code).toBe("forbidden");
+    expect((await refusal(client("PATCH /v1/limits", { stack: "Shop!", body }))).code).toBe("invalid_input");
+  });
+});
