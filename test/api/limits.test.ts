@@ -203,7 +203,7 @@ describe("logs and commands on a node", () => {
         "too many log streams and exec sessions: 'viewer 1' on n1 already has 40 open",
       ) as string,
     });
-    follow(await serving.clientOf("viewer"));
+    follow(await serving.clientOf("deployer"));
     await until(() => open === 56);
     follow(client);
     await until(() => open === 76);

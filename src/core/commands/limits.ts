@@ -21,6 +21,7 @@ import type { StackSpec } from "../model/service-spec.ts";
 import { isStackPattern, matchesStack, STACK_NAME_RULE } from "../model/stack-name.ts";
 import { applyChanges, emptyState, type State } from "../model/world.ts";
 import { ChangeSet } from "./change-set.ts";
+import { MAX_REPLICAS } from "./checks/check-spec.ts";
 import { type Command, unchanged } from "./command.ts";
 
 export function limitSettingsOf({ cluster }: Pick<State, "cluster">): readonly LimitSetting[] {
@@ -50,8 +51,10 @@ export function withinLimits<Result>(command: Command<Result>, pattern?: string)
 
 /** Refuses a specification that exceeds a limit by itself. It only counts, so it runs before all other checks. */
 export function checkRequestedSize(state: State, { name, services }: StackSpec): void {
+  // A higher limit would not allow more replicas than MAX_REPLICAS, so that mistake gets its own error later.
+  const taskCounts = services.map(({ mode }) => taskCountOf(mode, state)).filter((count) => count <= MAX_REPLICAS);
   checkGrowth(state, name, {
-    tasks: services.reduce((count, { mode }) => count + taskCountOf(mode, state), 0),
+    tasks: taskCounts.reduce((sum, count) => sum + count, 0),
     ports: services.reduce((count, { template }) => count + template.ports.length, 0),
   });
 }
