@@ -251,7 +251,7 @@ describe("hooks", () => {
     const web = { image: shop.image("v1"), post_start: [{ command: ["/bin/sh", "-c", "echo no seed; exit 9"] }] };
     const result = await shop.deploy({ web }, ["--timeout", "8s"]);
     expect(result.exitCode).not.toBe(0);
-    await shop.untilReason("web", /post_start hook \/bin\/sh -c .*exit code 9: no seed/);
+    await shop.untilReason("web", /post_start hook \/bin\/sh …: exit code 9: no seed/);
     await shop.remove();
   });
 });
