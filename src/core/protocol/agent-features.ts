@@ -34,10 +34,13 @@ export const FIRST_PROTOCOL_WITH_PREPARATION = 3;
 export const FIRST_PROTOCOL_WITH_ONE_OFFS = 5;
 
 /** The first protocol version whose agents install the watchdog for tasks with a lease. */
-const FIRST_PROTOCOL_WITH_WATCHDOG = 5;
+const FIRST_PROTOCOL_WITH_WATCHDOG = 6;
 
 /** The first protocol version whose agents prove that they have accepted another coordinator. */
-export const FIRST_PROTOCOL_WITH_EPOCH_PROOF = 5;
+export const FIRST_PROTOCOL_WITH_EPOCH_PROOF = 6;
+
+/** The first protocol version whose nodes can have a primary, a standby or a witness. */
+export const FIRST_PROTOCOL_WITH_STANDBY = 6;
 
 /** One detector for each template feature that not every agent supports. */
 const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequirement | undefined)[] = [
