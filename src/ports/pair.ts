@@ -50,6 +50,8 @@ export interface MemberStore extends Store {
   readFile(name: string): Promise<string | undefined>;
   /** Writes such a JSON file atomically and durably. */
   writeFile(name: string, text: string): Promise<void>;
+  /** Deletes such a file durably, if it exists. */
+  deleteFile(name: string): Promise<void>;
 }
 
 /**

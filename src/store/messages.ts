@@ -35,6 +35,7 @@ export type StoreCall =
   | { readonly call: "testDisk" }
   | { readonly call: "readFile"; readonly name: string }
   | { readonly call: "writeFile"; readonly name: string; readonly text: string }
+  | { readonly call: "deleteFile"; readonly name: string }
   | { readonly call: "close" };
 export type StoreRequest = StoreCall & { readonly id: number };
 

@@ -123,6 +123,7 @@ function createStore(worker: StoreWorker, clock: Pick<Clock, "nowMs">): MemberSt
     testDisk: () => worker.call({ call: "testDisk" }),
     readFile: (name) => worker.call({ call: "readFile", name }),
     writeFile: (name, text) => worker.call({ call: "writeFile", name, text }),
+    deleteFile: (name) => worker.call({ call: "deleteFile", name }),
     close: async () => {
       try {
         await worker.call({ call: "close" });

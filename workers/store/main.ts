@@ -3,10 +3,11 @@
 import { DavitError, DiskFullError } from "../../src/core/model/errors.ts";
 import type { RecordedWrite } from "../../src/ports/pair.ts";
 import type { StoreReply, StoreRequest, StoreResult } from "../../src/store/messages.ts";
-import { readSmallFile, testDisk, writeSmallFile } from "./member-files.ts";
+import { deleteSmallFile, readSmallFile, testDisk, writeSmallFile } from "./member-files.ts";
+import { downgradeDatabase } from "./open-database.ts";
 import { replaceData } from "./replace-data.ts";
 import { storageError } from "./storage-error.ts";
-import { StoreDatabase, downgradeDatabase } from "./store-database.ts";
+import { StoreDatabase } from "./store-database.ts";
 
 declare const self: Worker;
 
@@ -17,7 +18,7 @@ let dataDir = "";
 self.onmessage = (event: MessageEvent<StoreRequest>) => {
   const request = event.data;
   let recorded: { readonly write?: RecordedWrite } = {};
-  if (database !== undefined) database.onWrite = (write) => void (recorded = { write });
+  if (database !== undefined) database.connection.onWrite = (write) => void (recorded = { write });
   const result = handleRequest(request);
   self.postMessage({ id: request.id, ...result, ...recorded } satisfies StoreReply);
 };
@@ -64,23 +65,25 @@ function run(request: StoreRequest): unknown {
     case "snapshot":
       return database.snapshot();
     case "head":
-      return database.head();
+      return database.replica.head();
     case "putRow":
-      return database.putRow(request.row);
+      return database.replica.putRow(request.row);
     case "migrate":
       return database.migrate();
     case "replay":
-      return database.replay(request.texts);
+      return database.replica.replay(request.texts);
     case "copy":
-      return database.copy();
+      return database.replica.copy();
     case "install":
-      return database.install(request.text, request.keepsOld, request.atMs);
+      return database.replica.install(request.text, request.keepsOld, request.atMs);
     case "testDisk":
       return testDisk(dataDir);
     case "readFile":
       return readSmallFile(dataDir, request.name);
     case "writeFile":
       return writeSmallFile(dataDir, request.name, request.text);
+    case "deleteFile":
+      return deleteSmallFile(dataDir, request.name);
     case "close":
       database.close();
       database = undefined;

@@ -37,6 +37,11 @@ export function writeSmallFile(dataDir: string, name: string, json: string): voi
   syncPath(dataDir);
 }
 
+export function deleteSmallFile(dataDir: string, name: string): void {
+  rmSync(join(dataDir, name), { force: true });
+  syncPath(dataDir);
+}
+
 export function testDisk(dataDir: string): void {
   const path = join(dataDir, "disk-test");
   try {

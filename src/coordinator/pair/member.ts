@@ -6,7 +6,7 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "../../core/model/ids.ts";
 import type { Node } from "../../core/model/records.ts";
 import { SerialQueue } from "../../core/model/serial-queue.ts";
-import type { State } from "../../core/model/world.ts";
+import { emptyState, type State } from "../../core/model/world.ts";
 import type { PairAnswer, PairRequest } from "../../core/pair/messages.ts";
 import { isPaired, MEMBER_FILE, type MemberIdentity, otherMember, type PairRow } from "../../core/pair/row.ts";
 import { describeProblem, type PairCause, type PairProblem, type PairStatus } from "../../core/pair/status.ts";
@@ -71,11 +71,16 @@ export class Member {
     const { store } = input;
     const head = await store.head();
     const identity = await readIdentity(store, head.row);
-    const member = new Member(input, head, await store.loadForMember());
-    // The file outlives `davit standby rm` and a restore. Without a row, only an empty database waits for a copy.
-    if (identity !== undefined && (head.row !== undefined || member.state.cluster.size === 0))
+    const records = identity === undefined ? { state: emptyState(), chain: [] } : await store.loadForMember();
+    const member = new Member(input, head, records);
+    // Without a row, only an empty database waits for a copy.
+    if (identity !== undefined && (head.row !== undefined || records.state.cluster.size === 0)) {
       member.#startRoles(identity, false);
-    else member.#acting.resolve(member.#createStore());
+      return member;
+    }
+    // An interrupted `davit standby add` or `rm` leaves the file behind.
+    if (identity !== undefined) await member.#deleteIdentity();
+    member.#acting.resolve(member.#createStore());
     return member;
   }
 
@@ -90,7 +95,11 @@ export class Member {
     return this.#endError === undefined && (roles === undefined || (roles.isActing && roles.primary?.mayAct === true));
   }
 
-  /** The records of MEMBER_RECORD_KINDS. In a pair they are at most a few seconds old. */
+  get hasStandby(): boolean {
+    return this.#roles !== undefined;
+  }
+
+  /** The records of MEMBER_RECORD_KINDS, at most a few seconds old. They are read only in a pair. */
   get state(): State {
     return this.#own.state;
   }
@@ -194,6 +203,7 @@ export class Member {
       this.#roles = undefined;
       roles.stop(new DavitError("unavailable", "the standby was removed"));
       primary.disconnect();
+      await this.#deleteIdentity();
     });
   }
 
@@ -222,6 +232,14 @@ export class Member {
   stop(): Promise<boolean> {
     this.#end("it is stopping");
     return (this.#stopped ??= this.#handOver());
+  }
+
+  /** With the file, a coordinator whose database is missing would wait for a copy, instead of refusing to start. */
+  async #deleteIdentity(): Promise<void> {
+    const { store, log } = this.#input;
+    await store
+      .deleteFile(MEMBER_FILE)
+      .catch((error: unknown) => log.warn(`cannot delete ${MEMBER_FILE}`, { reason: reasonOf(error) }));
   }
 
   async #handOver(): Promise<boolean> {

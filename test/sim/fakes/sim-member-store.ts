@@ -183,6 +183,10 @@ export class SimMemberStore implements MemberStore {
     return this.#queue.run(() => this.#write(() => void files.set(name, text), files.has(name)));
   }
 
+  deleteFile(name: string): Promise<void> {
+    return this.#queue.run(() => this.#write(() => void this.#file.files.delete(name), true));
+  }
+
   #record(write: Write, onDurable = (): void => undefined): Promise<CommitResult | undefined> {
     const file = this.#file;
     return this.#queue.run(async () => {

@@ -1,6 +1,7 @@
 // Simulates what users do with a standby coordinator: adding, removing, switching and upgrading it.
 
 import { describe, expect, test } from "vitest";
+import { MEMBER_FILE } from "../../../src/core/pair/row.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { StoredImage } from "../../../src/core/model/image.ts";
 import { DATA_PART_CHARS } from "../../../src/core/pair/messages.ts";
@@ -74,6 +75,19 @@ describe("adding and removing the standby", () => {
     expect(scenario.pair.status?.role).toBe("single");
     void scenario.pair.addStandby();
     scenario.timeUntil(() => scenario.isWhole);
+    scenario.expectNothingLost();
+  });
+
+  test("a former primary deletes its member file, also if it was killed during the removal", () => {
+    const scenario = new Scenario(3);
+    const { files } = scenario.first.file;
+    const identity = files.get(MEMBER_FILE) ?? expect.fail("the primary has no member file");
+    expect(outcomeOf(scenario, scenario.first.member?.remove())).toBe("done");
+    expect(files.has(MEMBER_FILE)).toBe(false);
+    files.set(MEMBER_FILE, identity);
+    scenario.first.kill(1_000);
+    scenario.timeUntil(() => !files.has(MEMBER_FILE));
+    scenario.timeUntilSaved();
     scenario.expectNothingLost();
   });
 

@@ -1,0 +1,97 @@
+// Implements what a member of a pair (a primary coordinator and its standby) does with its database: it writes the pair's
+// row, replays the other member's transactions, and sends or installs a whole copy.
+
+import { renameSync, rmSync } from "node:fs";
+import { dirname } from "node:path";
+import { DavitError } from "../../src/core/model/errors.ts";
+import type { Head, PairRow } from "../../src/core/pair/row.ts";
+import type { RecordedWrite } from "../../src/ports/pair.ts";
+import type { Connection, RecordedStatement } from "./connection.ts";
+import { keepReplaced, stageCopy } from "./member-files.ts";
+import { readHead } from "./pair-row.ts";
+import { syncPath } from "./private-files.ts";
+import { storageError } from "./storage-error.ts";
+import { markInUse, withoutMark } from "./wal-mark.ts";
+
+const PUT_ROW = "INSERT INTO pair VALUES (1, 0, ?) ON CONFLICT (only) DO UPDATE SET record = excluded.record";
+
+export class Replica {
+  readonly #connection: Connection;
+  /** The epoch with which `replay` has marked the file as in use. */
+  #markedEpoch = 0;
+
+  constructor(connection: Connection) {
+    this.#connection = connection;
+  }
+
+  head(): Head {
+    return readHead(this.#connection.database);
+  }
+
+  putRow(row: PairRow | undefined): void {
+    const connection = this.#connection;
+    const change = () =>
+      row === undefined ? connection.run("DELETE FROM pair") : connection.run(PUT_ROW, JSON.stringify(row));
+    connection.write(change, true);
+    connection.hasRow = row !== undefined;
+  }
+
+  replay(texts: readonly string[]): Head {
+    const connection = this.#connection;
+    const epoch = connection.database.transaction(() => {
+      for (const text of texts)
+        for (const [sql, ...values] of JSON.parse(text) as RecordedStatement[]) connection.run(sql, ...values);
+      const newest = connection.newestEpoch();
+      if (newest !== this.#markedEpoch) markInUse(connection.database, newest);
+      return newest;
+    })();
+    if (epoch !== this.#markedEpoch) this.#checkpointMark(epoch);
+    return this.head();
+  }
+
+  copy(): Required<RecordedWrite> {
+    return { head: this.head(), text: this.#serialize().toBase64() };
+  }
+
+  install(text: string, keepsOld: boolean, atMs: number): Head {
+    const connection = this.#connection;
+    const { path, database } = connection;
+    const stagedPath = stageCopy(path, Uint8Array.fromBase64(text));
+    try {
+      if (keepsOld) keepReplaced(dirname(path), this.#serialize(), atMs);
+      // The old file must be complete without its log, because SQLite would apply that log to the new file.
+      database.exec("PRAGMA user_version = 0");
+      database.exec("PRAGMA wal_checkpoint(TRUNCATE)");
+    } catch (error) {
+      rmSync(stagedPath, { force: true });
+      throw error;
+    }
+    this.#markedEpoch = 0;
+    connection.finalizeStatements();
+    database.close();
+    try {
+      rmSync(`${path}-wal`, { force: true });
+      renameSync(stagedPath, path);
+      syncPath(dirname(path));
+      connection.reopen();
+    } catch (error) {
+      // Even on a full disk this is no DiskFullError, because the database may have changed.
+      throw new DavitError("storage_failed", storageError(error, path).message, { cause: error });
+    }
+    return this.head();
+  }
+
+  #serialize(): Uint8Array {
+    return withoutMark(this.#connection.database.serialize());
+  }
+
+  /** Writes the in-use mark to the main file (see wal-mark.ts). A failure changes no data, so it is not reported. */
+  #checkpointMark(epoch: number): void {
+    this.#markedEpoch = epoch;
+    try {
+      this.#connection.database.exec("PRAGMA wal_checkpoint(PASSIVE)");
+    } catch {
+      this.#markedEpoch = 0;
+    }
+  }
+}
