@@ -1,14 +1,13 @@
 // Starts the API's listeners: a Unix socket that only its owner can use (mode 0600, no token needed) and a TCP port
 // (token needed). TCP listens on loopback unless configured otherwise.
 
-import { chmodSync, mkdtempSync, renameSync, rmSync } from "node:fs";
-import { join } from "node:path";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { rmSync } from "node:fs";
 import { type ApiApp, createApi } from "./app.ts";
 import type { Backend } from "./backend.ts";
 import type { Transport } from "./context.ts";
 import { isLoopback } from "./host-check.ts";
 import type { ApiOptions } from "./dependencies.ts";
+import { listenError, stageSocket } from "./private-socket.ts";
 import { type SocketHandlers, webSocketHandler } from "./websocket.ts";
 
 /**
@@ -72,34 +71,22 @@ export function serveApi(options: ServeOptions): ApiServer {
 
 type Listener = { readonly stop: () => Promise<void> };
 
-/**
- * Creates the socket in a folder that only the owner can enter, then moves it into place. So other users cannot connect
- * before its mode is set. Stopping closes all connections and deletes the socket.
- */
+/** Listens on a socket that only the owner can use. Stopping closes all connections and deletes the socket. */
 export function listenOnSocket(
   path: string,
   serve: (path: string) => { stop(force: boolean): Promise<void> },
 ): Listener {
-  const folder = mkdtempSync(`${path}.`);
-  try {
-    const tempSocketPath = join(folder, "s");
-    const server = listen(path, () => serve(tempSocketPath));
-    chmodSync(tempSocketPath, 0o600);
-    renameSync(tempSocketPath, path);
-    return { stop: () => server.stop(true).then(() => rmSync(path, { force: true })) };
-  } finally {
-    rmSync(folder, { recursive: true, force: true });
-  }
+  using staged = stageSocket(path);
+  const server = listen(path, () => serve(staged.tempPath));
+  staged.publish();
+  return { stop: () => server.stop(true).then(() => rmSync(path, { force: true })) };
 }
 
 function listen<Server>(address: string, start: () => Server): Server {
   try {
     return start();
   } catch (cause) {
-    throw new DavitError("unavailable", `cannot listen on ${address}: ${reasonOf(cause)}`, {
-      hint: "see which program uses it (ss -lp), or choose another address with --listen",
-      cause,
-    });
+    throw listenError(address, cause);
   }
 }
 

@@ -2,11 +2,10 @@
 // `davit` can open it, so a caller has logged in with the cluster's key, which only the coordinators have. Each stream
 // starts with one line of JSON that names a service.
 
-import { chmodSync, chownSync, mkdtempSync, renameSync, rmSync } from "node:fs";
 import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
-import { join } from "node:path";
 import type { Duplex } from "node:stream";
+import { listenError, stageSocket } from "../../../api/private-socket.ts";
 import { DavitError, reasonOf } from "../../../core/model/errors.ts";
 import type { ImageBlob } from "../../../core/model/image.ts";
 import { MAX_PAIR_MESSAGE_BYTES } from "../../../core/pair/messages.ts";
@@ -32,26 +31,16 @@ const MAX_LINE_BYTES = 4 * MAX_PAIR_MESSAGE_BYTES;
 
 export type Listener = { readonly close: () => void };
 
-/**
- * Listens on a Unix socket that only the owner can use, and the group if one is given. The socket is created in a
- * private folder, so that nobody connects before its mode is set. Closing also closes all connections.
- */
+/** Listens on a Unix socket that only the owner can use, and the group if one is given. */
 export async function listenPrivately(
   path: string,
   groupId: number | undefined,
   accept: (socket: Socket) => void,
 ): Promise<Listener> {
-  const folder = mkdtempSync(`${path}.`);
-  try {
-    const tempPath = join(folder, "s");
-    const listener = await listen({ path: tempPath }, accept);
-    if (groupId !== undefined) chownSync(tempPath, -1, groupId);
-    chmodSync(tempPath, groupId === undefined ? 0o600 : 0o660);
-    renameSync(tempPath, path);
-    return listener;
-  } finally {
-    rmSync(folder, { recursive: true, force: true });
-  }
+  using staged = stageSocket(path);
+  const listener = await listen({ path: staged.tempPath }, accept);
+  staged.publish(groupId);
+  return listener;
 }
 
 /** Listens on a socket or port. Connections start paused. Closing also closes all connections. */
@@ -66,11 +55,7 @@ export async function listen(
     accept(socket);
   });
   await once(server.listen(address), "listening").catch((cause: unknown) => {
-    const name = "path" in address ? address.path : `${address.host}:${address.port}`;
-    throw new DavitError("unavailable", `cannot listen on ${name}: ${reasonOf(cause)}`, {
-      hint: "see which program uses it (ss -lp), or choose another address with --listen",
-      cause,
-    });
+    throw listenError("path" in address ? address.path : `${address.host}:${address.port}`, cause);
   });
   return {
     close: () => {
