@@ -129,7 +129,10 @@ function addAuthAndLimits(app: OpenAPIHono<ApiEnv>, deps: ApiDependencies): void
     const { transport, allowAnyHost = options.allowAnyHost } = c.env;
     if (transport === "tcp" && allowAnyHost !== true) checkHost(c.req.header("host"));
     if (options.isActing?.() === false)
-      throw new DavitError("unavailable", "this coordinator is no longer the primary", { hint: "try again" });
+      throw new DavitError("unavailable", "this coordinator is no longer the primary", {
+        kind: "no_primary",
+        hint: "try again",
+      });
     const releases = [limits.acquireForTransport(transport)];
     try {
       const { size } = backend.world().state.issuerKey;

@@ -1,12 +1,15 @@
 // Defines what the API needs from the coordinator to show and change its standby.
 
 import type { JoinProgress } from "../contract/nodes.ts";
-import type { StandbyView } from "../contract/standby.ts";
+import type { MemberView, StandbyView } from "../contract/standby.ts";
 import type { ImageBlob } from "../core/model/image.ts";
 import type { Node } from "../core/model/records.ts";
 
 export interface StandbyBackend {
+  exists(): boolean;
   view(): StandbyView;
+  /** Asks the agents of both members what runs on their machines. */
+  members(): Promise<readonly MemberView[]>;
   /** Resolves when the standby's service runs. The copy of the data follows. Repeating it repairs the installation. */
   add(node: Node, witness: Node | undefined, report: (progress: JoinProgress) => void): Promise<void>;
   /** Ends the pair, then deletes the data on the node if it answers. */

@@ -9,6 +9,7 @@ export function standbyHandlers(deps: ApiDependencies): Handlers<typeof contract
   const { backend } = deps;
   return {
     "GET /v1/standby": () => backend.standby.view(),
+    "GET /v1/standby/members": () => backend.standby.members(),
     "POST /v1/standby": ({ body, actor }) => {
       const node = findNode(deps, body.node);
       const witness = body.witness === undefined ? undefined : findNode(deps, body.witness);

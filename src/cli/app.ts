@@ -64,7 +64,7 @@ const ROOT_DESCRIPTION = [
   "",
   "davit COMMAND --help shows the arguments and flags of a command. davit --version shows the version.",
   "",
-  "To use a coordinator on another machine, set --host or DAVIT_HOST: ssh://user@host, https://host with a token in DAVIT_TOKEN, or the path of its socket. davit context add saves such an address under a name.",
+  "To use a coordinator on another machine, set --host or DAVIT_HOST: ssh://user@host, https://host with a token in DAVIT_TOKEN, or the path of its socket. For a primary and its standby, write both with a comma between them. davit context add saves such an address under a name.",
 ].join("\n");
 
 export function buildCli({ withStack, asJson, args = [] }: AppOptions): Application<CliContext> {

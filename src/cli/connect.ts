@@ -1,5 +1,5 @@
 // Parses the address of a coordinator and creates a client for it. An address is a socket path,
-// ssh://… or http(s)://….
+// ssh://… or http(s)://…. A primary and its standby are given as a list with commas.
 
 import { accessSync, constants, existsSync } from "node:fs";
 import { homedir } from "node:os";
@@ -22,8 +22,19 @@ export type CoordinatorAddress =
 /** The socket of a coordinator that `davit install` set up. */
 const INSTALLED_SOCKET = `${INSTALLED_DATA_DIR}/davit.sock`;
 
-/** Parses an address. Throws `invalid_input`. */
-export function parseHost(text: string | undefined, env: Environment): CoordinatorAddress {
+/** Parses one address, or several with commas between them. Throws `invalid_input`. */
+export function parseHosts(text: string | undefined, env: Environment): readonly CoordinatorAddress[] {
+  // The path of a socket may contain commas.
+  if (text === undefined || /^(unix:|[./])(?!.*,\s*([./]|\w+:\/\/))/.test(text)) return [parseHost(text, env)];
+  const parts = text.split(",").map((part) => part.trim());
+  if (parts.length > 1 && parts.includes(""))
+    throw new DavitError("invalid_input", `'${text}' is not a valid list of hosts: an address is missing`, {
+      hint: "write ssh://user@first,ssh://user@second",
+    });
+  return parts.map((part) => parseHost(part, env));
+}
+
+function parseHost(text: string | undefined, env: Environment): CoordinatorAddress {
   if (text === undefined || text === "") return { kind: "socket", path: defaultSocketPath(env) };
   if (/^https?:\/\//.test(text)) return { kind: "url", url: text.replace(/\/$/, "") };
   if (text.startsWith("ssh://")) {
@@ -52,12 +63,14 @@ function defaultSocketPath(env: Environment): string {
 
 /** Creates a client, which connects on its first request. `savedToken` is used instead of DAVIT_TOKEN. */
 export async function connectTo(
-  address: CoordinatorAddress,
+  address: CoordinatorAddress | readonly CoordinatorAddress[],
   env: Environment,
   savedToken?: string,
+  onWait?: (message: string) => void,
 ): Promise<DavitClient> {
   const { createClient } = await import("../client/client.ts");
-  return createClient(await targetOf(address, env, savedToken), { userAgent: `davit/${packageJson.version}` });
+  const targets = await Promise.all([address].flat().map((each) => targetOf(each, env, savedToken)));
+  return createClient(targets, { userAgent: `davit/${packageJson.version}`, onWait });
 }
 
 async function targetOf(

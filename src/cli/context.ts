@@ -65,6 +65,7 @@ export interface CliContext extends CommandContext {
   readonly isLocal: () => boolean;
   /**
    * Returns a way to run commands as root on the coordinator's machine, or undefined if only its HTTP API is reachable.
+   * Of several addresses it takes the first that works. From then on, `client` uses only that one.
    */
   readonly coordinatorHost: (sudoPassword?: string) => Promise<CoordinatorHost | undefined>;
   /** Returns the restorer, which creates this machine's coordinator data from a backup. */

@@ -8,7 +8,7 @@ import { DavitError } from "../core/model/errors.ts";
 import { limited } from "../images/streams.ts";
 import type { ClusterFlags } from "./clusters/choose-cluster.ts";
 import { ClusterSelection } from "./clusters/cluster-selection.ts";
-import { connectTo, type CoordinatorAddress, parseHost } from "./connect.ts";
+import { connectTo, type CoordinatorAddress, parseHosts } from "./connect.ts";
 import type { CliContext, StreamName, Terminal } from "./context.ts";
 
 /** The size to assume if a terminal does not report one. */
@@ -26,7 +26,9 @@ export function createProcessContext(
   writeOut: WriteOut,
 ): CliContext {
   const cluster = new ClusterSelection(flags, process.env);
-  const address = (): CoordinatorAddress => parseHost(cluster.current.host, process.env);
+  const addresses = (): readonly CoordinatorAddress[] => parseHosts(cluster.current.host, process.env);
+  const connect = (to: readonly CoordinatorAddress[]): Promise<DavitClient> =>
+    connectTo(to, process.env, cluster.current.token, (message) => void process.stderr.write(`${message}\n`));
   let client: Promise<DavitClient> | undefined;
   const isTerminal = process.stderr.isTTY && process.env["TERM"] !== "dumb";
   return {
@@ -46,11 +48,13 @@ export function createProcessContext(
       return () => clearTimeout(timer);
     },
     cluster,
-    client: async () => await (client ??= connectTo(address(), process.env, cluster.current.token)),
-    isLocal: () => address().kind === "socket",
+    client: async () => await (client ??= connect(addresses())),
+    isLocal: () => addresses().every(({ kind }) => kind === "socket"),
     coordinatorHost: async (sudoPassword) => {
       const { openCoordinatorHost } = await import("./upgrade/coordinator-host.ts");
-      return await openCoordinatorHost(address(), process.env, sudoPassword);
+      const opened = await openCoordinatorHost(addresses(), process.env, sudoPassword);
+      if (opened !== undefined) client = connect([opened.address]);
+      return opened?.host;
     },
     restorer,
     ask,

@@ -10,6 +10,7 @@ import type { VolumeView } from "../contract/volumes.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { validateTarStream } from "../core/protocol/tar-validation.ts";
 import { commandParameters, openExec } from "./exec.ts";
+import { createFailoverTransport } from "./failover.ts";
 import { readEvents, type ServerEvent } from "./sse.ts";
 import {
   type ApiRequest,
@@ -18,7 +19,7 @@ import {
   createTransport,
   type Transport,
 } from "./transport.ts";
-import { problemError } from "./response-errors.ts";
+import { NoAnswerError, problemError } from "./response-errors.ts";
 import type { CallRoute, DavitClient, LogQuery } from "./types.ts";
 
 /** Delays between attempts to reconnect to the event stream. The last delay repeats. */
@@ -48,11 +49,15 @@ const IMAGE_LOOKUP_TIMEOUT_MS = 30_000;
 /** The coordinator finishes copying an image's layers to its standby before it answers. */
 const LAYER_COPY_TIMEOUT_MS = 110_000;
 
+/** The agents of a primary and its standby hash a large binary, for which they get 60 s. */
+const MEMBERS_TIMEOUT_MS = 70_000;
+
 const TIMEOUT_MS_BY_ROUTE: ReadonlyMap<string, number> = new Map([
   ["PUT /v1/stacks/{name}", IMAGE_LOOKUP_TIMEOUT_MS],
   ["POST /v1/services/{ref}/update", IMAGE_LOOKUP_TIMEOUT_MS],
   ["POST /v1/services/{ref}/restart", IMAGE_LOOKUP_TIMEOUT_MS],
   ["POST /v1/images", LAYER_COPY_TIMEOUT_MS],
+  ["GET /v1/standby/members", MEMBERS_TIMEOUT_MS],
   ["GET /v1/image-checks", IMAGE_LOOKUP_TIMEOUT_MS],
   ["GET /v1/volumes/{ref}/snapshots", SNAPSHOTS_TIMEOUT_MS],
   ["POST /v1/volumes/{ref}/snapshots/search", SNAPSHOTS_TIMEOUT_MS],
@@ -62,9 +67,15 @@ const TIMEOUT_MS_BY_ROUTE: ReadonlyMap<string, number> = new Map([
 
 type Query = Readonly<Record<string, string | number | boolean | undefined>>;
 
-/** Creates a client for the coordinator at `target`. It opens no connection before the first call. */
-export function createClient(target: ClientTarget, options: ClientOptions = {}): DavitClient {
-  const transport = createTransport(target, options);
+/**
+ * Creates a client for the coordinator at `target`, or for a primary and its standby at a list of targets. It opens no
+ * connection before the first call.
+ */
+export function createClient(target: ClientTarget | readonly ClientTarget[], options: ClientOptions = {}): DavitClient {
+  const transports = [target].flat().map((each) => createTransport(each, options));
+  const transport =
+    (transports.length === 1 ? transports[0] : undefined) ??
+    createFailoverTransport(transports, { nowMs: () => performance.now(), pause, onWait: options.onWait });
   const callRoute: CallRoute = (route, ...[input = {}, { ifMatch } = {}]) => {
     const { body, ...rest } = input as Readonly<Record<string, unknown>> & Query;
     const [method = "", pattern = ""] = route.split(" ");
@@ -252,6 +263,7 @@ function isAborted(signal: AbortSignal | undefined): boolean {
 
 function pause(delayMs: number, signal: AbortSignal | undefined): Promise<void> {
   return new Promise((resolve) => {
+    if (isAborted(signal)) return resolve();
     const timer = setTimeout(resolve, delayMs);
     signal?.addEventListener("abort", () => (clearTimeout(timer), resolve()), { once: true });
   });
@@ -272,7 +284,7 @@ async function runHostOperation(
     if ("problem" in result) throw problemError(result.problem);
     return result.node;
   }
-  throw new DavitError("unavailable", "the coordinator closed the connection before the result", {
+  throw new NoAnswerError("unavailable", "the coordinator closed the connection before the result", {
     hint: "run the command again: it skips finished steps",
   });
 }

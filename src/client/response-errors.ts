@@ -3,6 +3,9 @@
 import type { Problem } from "../contract/problem.ts";
 import { DavitError, type ErrorDetail } from "../core/model/errors.ts";
 
+/** Thrown if no complete answer came from davit. The coordinator may still have carried out the request. */
+export class NoAnswerError extends DavitError {}
+
 export function errorOf(status: number, body: string): DavitError {
   try {
     const problem = JSON.parse(body) as Partial<Problem>;
@@ -10,7 +13,7 @@ export function errorOf(status: number, body: string): DavitError {
   } catch {
     // the response is not from davit, but from a proxy or another server on that port
   }
-  return new DavitError("unavailable", `the answer is not from davit (status ${status}): ${body.slice(0, 200)}`, {
+  return new NoAnswerError("unavailable", `the answer is not from davit (status ${status}): ${body.slice(0, 200)}`, {
     hint: "check the address: another program answers there",
   });
 }

@@ -4,7 +4,7 @@
 import type { IncomingMessage } from "node:http";
 import type { Problem } from "../contract/problem.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
-import { problemError } from "./response-errors.ts";
+import { NoAnswerError, problemError } from "./response-errors.ts";
 
 export type ServerEvent = { readonly event: string; readonly data: unknown; readonly id?: string };
 
@@ -63,7 +63,7 @@ export async function* readEvents(
   } catch (error) {
     if (signal?.aborted === true) return;
     if (error instanceof DavitError) throw error;
-    throw new DavitError("unavailable", `lost the connection to the coordinator: ${reasonOf(error)}`, {
+    throw new NoAnswerError("unavailable", `lost the connection to the coordinator: ${reasonOf(error)}`, {
       hint: "changes that have started continue",
       cause: error,
     });

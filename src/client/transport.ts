@@ -6,7 +6,7 @@ import { request as httpsRequest } from "node:https";
 import type { Duplex } from "node:stream";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { MAX_BODY_BYTES } from "../core/protocol/limits.ts";
-import { errorOf } from "./response-errors.ts";
+import { errorOf, NoAnswerError } from "./response-errors.ts";
 
 /**
  * The address of the coordinator. `dial` opens a new stream to its API for each request, such as an SSH channel or a
@@ -31,6 +31,8 @@ export type ClientOptions = {
   readonly connectTimeoutMs?: number;
   /** Appears in the server's log and audit trail, for example "davit/1.2.3". */
   readonly userAgent?: string;
+  /** With several targets, gets a sentence for the user when a request begins to wait for a primary. */
+  readonly onWait?: ((message: string) => void) | undefined;
 };
 
 const CONNECT_TIMEOUT_MS = 10_000;
@@ -303,7 +305,7 @@ function unreachableError(target: ClientTarget, reason: string, code: "unavailab
     target.kind === "url"
       ? "check the address, and that the coordinator runs there (davit up --listen)"
       : "start the coordinator: davit up, or systemctl start davit if it is installed as a service (journalctl -u davit shows why it stops); if it runs on another machine, set DAVIT_HOST";
-  return new DavitError(code, `the coordinator does not answer at ${addressOf(target)}: ${explanation}`, {
+  return new NoAnswerError(code, `the coordinator does not answer at ${addressOf(target)}: ${explanation}`, {
     hint: hint ?? defaultHint,
   });
 }
@@ -335,7 +337,7 @@ async function readBytes(message: IncomingMessage, maxBytes: number): Promise<Bu
     }
   } catch (error) {
     if (error instanceof DavitError) throw error;
-    throw new DavitError("unavailable", `lost the connection to the coordinator: ${reasonOf(error)}`, {
+    throw new NoAnswerError("unavailable", `lost the connection to the coordinator: ${reasonOf(error)}`, {
       cause: error,
     });
   }

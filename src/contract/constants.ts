@@ -89,7 +89,9 @@ export type ErrorKind =
   /** Like `no_space`, but the new data would fit if the volume's existing data on that node were deleted. */
   | "no_space_for_both"
   /** A backup was refused, because a new or empty volume could displace earlier backups. */
-  | "backup_refused";
+  | "backup_refused"
+  /** The coordinator that got the request is not the primary, and reaches none. Nothing was done. */
+  | "no_primary";
 
 /**
  * Why an attempt of a task has ended. `image_unknown` means that the registry lacks or denies the image, which is the

@@ -31,6 +31,25 @@ const standbySchema = z
   .openapi("Standby");
 export type StandbyView = Infer<typeof standbySchema>;
 
+const memberSchema = z
+  .object({
+    role: z.enum(["primary", "standby"]),
+    nodeId: text,
+    node: text,
+    /** What runs on that machine. Absent if its agent does not answer. */
+    installation: optional(
+      z.object({
+        /** The version and the SHA-256 of the running binary. Both are empty if the service does not run. */
+        version: text,
+        sha256: text,
+        /** True if the Debian package is installed, so that only apt can replace the binary. */
+        isPackaged: z.boolean(),
+      }),
+    ),
+  })
+  .openapi("StandbyMember");
+export type MemberView = Infer<typeof memberSchema>;
+
 const nodeRef = z.string().min(1).max(255);
 
 const standbyRequestSchema = z
@@ -48,6 +67,13 @@ export const getStandby = endpoint("GET /v1/standby", {
     "The roles of primary, standby and witness, and whether the cluster is protected. Without a primary, only a member's own socket answers",
   access: "read",
   answer: standbySchema,
+});
+
+export const listStandbyMembers = endpoint("GET /v1/standby/members", {
+  summary:
+    "The builds of davit that the primary and the standby run, as their agents find them. Empty without a standby",
+  access: "admin",
+  answer: z.array(memberSchema),
 });
 
 export const addStandby = endpoint("POST /v1/standby", {

@@ -105,7 +105,7 @@ export function createBackend(input: BackendInput): Backend {
   const { queue, store, coordinator, clock } = input;
   const tokenLastUsedMs = new Map<TokenId, number>();
   const baseContext = commandContextFactory(input);
-  const context = (): CommandContext => ({ ...baseContext(), hasStandby: input.standby.view().state !== "none" });
+  const context = (): CommandContext => ({ ...baseContext(), hasStandby: input.standby.exists() });
   return {
     world: () => coordinator.worldOf(coordinator.displayedState?.() ?? queue.state),
     revision: () => queue.revision,

@@ -154,7 +154,7 @@ function createCoordinator(
     fatal,
     dialer: links,
     confirmPrimary: () => pair.member.confirmPrimary(),
-    hasStandby: () => pair.member.status().role !== "single",
+    hasStandby: () => pair.member.hasStandby,
     unseal: decrypt,
     onNodeRemoved: (id) => links.forget(id),
     signerOf: signerFactory(decrypt),

@@ -28,5 +28,7 @@ export const BULK_SOCKET = "/run/davit/agent.sock";
 /** The socket on which the primary coordinator and its standby serve each other. It exists only on their machines. */
 export const MEMBER_SOCKET = `${RUNTIME_DIR}-member.sock`;
 
+/** The binary of the Debian package, which also ships the coordinator's unit. */
+export const PACKAGED_BINARY = "/usr/lib/davit/davit";
 /** The data directory of a coordinator that `davit install` set up. */
 export const INSTALLED_DATA_DIR = "/var/lib/davit-coordinator";

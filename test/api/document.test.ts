@@ -53,6 +53,7 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["POST", "/v1/nodes/n1/check?peer=n3"],
     ["POST", "/v1/standby", { node: "n3" }],
     ["GET", "/v1/standby"],
+    ["GET", "/v1/standby/members"],
     ["POST", "/v1/standby/switch"],
     ["DELETE", "/v1/standby/n3"],
     ["POST", "/v1/nodes/n2/confirm-dead"],

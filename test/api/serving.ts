@@ -38,7 +38,7 @@ export type Serving = {
 };
 
 export async function serve(
-  options: { readonly keepAliveMs?: number; readonly clock?: Pick<Clock, "after"> } = {},
+  options: { readonly keepAliveMs?: number; readonly clock?: Pick<Clock, "after">; readonly version?: string } = {},
 ): Promise<Serving> {
   const folder = mkdtempSync(join(tmpdir(), "davit-api-"));
   const socketPath = join(folder, "davit.sock");

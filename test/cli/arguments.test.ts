@@ -3,7 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import { prepareArguments } from "../../src/cli/arguments.ts";
-import { parseHost } from "../../src/cli/connect.ts";
+import { parseHosts } from "../../src/cli/connect.ts";
 import { parseDuration } from "../../src/cli/durations.ts";
 import { durationMs } from "../../src/core/model/duration.ts";
 import { exitCodeOf, exitCodeOfRun } from "../../src/cli/exit-codes.ts";
@@ -49,21 +49,30 @@ describe("argument preprocessing", () => {
 
 describe("coordinator addresses", () => {
   test("the value of --host is parsed as a socket path, a URL or an SSH target", () => {
-    expect(parseHost("/run/davit.sock", {})).toEqual({ kind: "socket", path: "/run/davit.sock" });
-    expect(parseHost("unix:///run/davit.sock", {})).toEqual({ kind: "socket", path: "/run/davit.sock" });
-    expect(parseHost("https://davit.example.org/", {})).toEqual({ kind: "url", url: "https://davit.example.org" });
-    expect(parseHost("ssh://me@10.0.0.1:2222", {})).toEqual({ kind: "ssh", target: "me@10.0.0.1:2222", path: "" });
-    expect(parseHost("ssh://me@h/run/d.sock", {})).toEqual({ kind: "ssh", target: "me@h", path: "/run/d.sock" });
+    expect(parseHosts("/run/davit.sock", {})[0]).toEqual({ kind: "socket", path: "/run/davit.sock" });
+    expect(parseHosts("unix:///run/davit.sock", {})[0]).toEqual({ kind: "socket", path: "/run/davit.sock" });
+    expect(parseHosts("https://davit.example.org/", {})[0]).toEqual({ kind: "url", url: "https://davit.example.org" });
+    expect(parseHosts("ssh://me@10.0.0.1:2222", {})[0]).toEqual({ kind: "ssh", target: "me@10.0.0.1:2222", path: "" });
+    expect(parseHosts("ssh://me@h/run/d.sock", {})[0]).toEqual({ kind: "ssh", target: "me@h", path: "/run/d.sock" });
+  });
+
+  test("commas separate the addresses of a primary and its standby, but may be part of a socket's path", () => {
+    const kinds = (text: string): string[] => parseHosts(text, {}).map(({ kind }) => kind);
+    expect(kinds("ssh://me@a, http://b:7373")).toEqual(["ssh", "url"]);
+    expect(kinds("/run/davit.sock,ssh://b")).toEqual(["socket", "ssh"]);
+    expect(kinds("/run/a,b/davit.sock")).toEqual(["socket"]);
+    expect(() => kinds("ssh://a,b")).toThrow("'b' is not a valid host");
+    expect(() => kinds("ssh://a,")).toThrow("an address is missing");
   });
 
   test("when --host is missing or empty, the CLI uses the local socket", () => {
-    expect(parseHost(undefined, { HOME: "/home/me" })).toMatchObject({ kind: "socket" });
-    expect(parseHost("", { DAVIT_DATA_DIR: "/tmp" })).toMatchObject({ kind: "socket" });
+    expect(parseHosts(undefined, { HOME: "/home/me" })[0]).toMatchObject({ kind: "socket" });
+    expect(parseHosts("", { DAVIT_DATA_DIR: "/tmp" })[0]).toMatchObject({ kind: "socket" });
   });
 
   test("an invalid --host value is rejected with an example of the correct form", () => {
-    expect(() => parseHost("coordinator", {})).toThrow("'coordinator' is not a valid host");
-    expect(() => parseHost("ssh://", {})).toThrow("write ssh://");
+    expect(() => parseHosts("coordinator", {})).toThrow("'coordinator' is not a valid host");
+    expect(() => parseHosts("ssh://", {})).toThrow("write ssh://");
   });
 });
 

@@ -20,6 +20,8 @@ export const hash = (content: string | Uint8Array): string => createHash("sha256
 export class CoordinatorMachine {
   unit = "davit.service";
   package = "";
+  /** The ID of the node, if the coordinator is a member of a pair. */
+  memberNode = "";
   freeKib = 10_000_000;
   installed = hash("old");
   running = hash("old");
@@ -58,6 +60,7 @@ export class CoordinatorMachine {
           previousIsBroken: this.isPreviousBroken ? "yes" : "",
           installedFormats: this.formats,
           package: this.package,
+          memberNode: this.memberNode,
           free: this.freeKib,
           command: "davit up --listen off ",
           dataDir: "/var/lib/davit-coordinator",

@@ -1,6 +1,6 @@
 // Tests the `davit standby` commands and the checks of `davit takeover`, against the real API with a fake pair.
 
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
@@ -8,7 +8,9 @@ import { isOwnFile, refuseStoppedCoordinator } from "../../src/cli/standby/host.
 import { checkTakeover, describeRisk } from "../../src/cli/standby/takeover.ts";
 import { standbyOptions } from "../../src/cli/system/unit.ts";
 import type { StandbyView } from "../../src/contract/standby.ts";
+import { prepareStandbyData } from "../../src/coordinator/pair/hosts/standby-data.ts";
 import { standbyProblems } from "../../src/core/problems/standby.ts";
+import { writeSmallFile } from "../../workers/store/member-files.ts";
 import { serve } from "../api/serving.ts";
 import { Harness } from "./harness.ts";
 
@@ -149,6 +151,15 @@ describe("a cluster with a standby", () => {
     expect(pair.row).toBeUndefined();
   });
 
+  test("davit standby rm does not advise deleting data that is no longer the standby's", async () => {
+    const { pair, run } = await clusterOf(3);
+    await run("standby", "add", "n2");
+    pair.hostResult = { exitCode: 0, stdout: '{"keptDataDir":"/srv/davit"}\n', stderr: "" };
+    const { exitCode, stderr } = await run("standby", "rm", "n2");
+    expect([exitCode, stderr]).toEqual([0, expect.stringContaining("/srv/davit is no longer that of this standby")]);
+    expect(stderr).not.toContain("disable");
+  });
+
   test("davit standby switch fails without a standby", async () => {
     const { exitCode, stderr } = await (await clusterOf(3)).run("standby", "switch");
     expect([exitCode === 0, stderr]).toEqual([false, expect.stringContaining("there is no standby")]);
@@ -195,6 +206,19 @@ describe("the data directory on a standby's machine", () => {
     expect(() => refuseStoppedCoordinator(folder)).toThrow("has the data of a stopped coordinator");
     writeFileSync(join(folder, "member.json"), "{}");
     expect(() => refuseStoppedCoordinator(folder)).not.toThrow();
+  });
+
+  test("a former primary keeps its database when it is installed again as the standby", async () => {
+    const folder = mkdtempSync(join(tmpdir(), "davit-standby-"));
+    onTestFinished(() => rmSync(folder, { recursive: true }));
+    const setUp = { clusterId: "c", secretKey: btoa("key"), memberText: '{"pair":"p","node":"n1"}', options: {} };
+    writeSmallFile(folder, "member.json", setUp.memberText);
+    writeFileSync(join(folder, "secret.key"), "key");
+    const access = { load: async () => undefined, stagingDir: join(folder, "new"), replace: async () => "replaced" };
+    await prepareStandbyData(folder, setUp, access);
+    expect(existsSync(access.stagingDir)).toBe(false);
+    await prepareStandbyData(folder, { ...setUp, memberText: '{"pair":"other","node":"n1"}' }, access);
+    expect(existsSync(access.stagingDir)).toBe(true);
   });
 
   test("a failed installation of a standby removes what it has written to the node", async () => {

@@ -47,16 +47,6 @@ async function createUpgradeFixture(
 }
 
 describe("davit upgrade", () => {
-  test("davit upgrade changes nothing in a cluster with a standby, and says how to go on", async () => {
-    const machine = new CoordinatorMachine();
-    const { run, cli, backend, ids } = await createUpgradeFixture(machine, ["y"]);
-    const [primary = expect.fail("no node"), standby = expect.fail("no node")] = ids;
-    backend.pair.row = { id: "pair", term: 1, primary, standby, votes: [] };
-    expect(await run("--user", "admin")).not.toBe(0);
-    expect(cli.stderr).toMatch(/the cluster has a standby.*davit standby rm n2/s);
-    expect(machine.done).toEqual([]);
-  });
-
   test.each([
     ["davit.service", "0"],
     ["my-own.service", "10s"],

@@ -22,6 +22,8 @@ export class FakePair {
   readonly options: Record<string, string> = {};
   /** The result of `davit standby-host` on a node. */
   hostResult: ExecResult = { exitCode: 0, stdout: '{"notes":[]}\n', stderr: "" };
+  /** The result of the script that says what runs on a member's machine. */
+  inspect = (_node: string): ExecResult => ({ exitCode: 0, stdout: `${SHA256}\n0.3.0\n`, stderr: "" });
   /** The calls of `davit standby-host`. */
   readonly hostCalls: { readonly node: string; readonly verb: string; readonly request: unknown }[] = [];
   readonly #state: () => State;
@@ -45,6 +47,7 @@ export class FakePair {
       commands: ({ name }) => ({
         target: name,
         exec: async ([program, , verb = ""], { stdin = "" } = {}) => {
+          if (program === "sh") return this.inspect(name);
           if (program === "sha256sum") return { exitCode: 0, stdout: this.agentSha256, stderr: "" };
           this.hostCalls.push({ node: name, verb, request: JSON.parse(stdin as string) });
           return this.hostResult;
@@ -56,7 +59,11 @@ export class FakePair {
   }
 
   #member(): StandbyOperationsInput["member"] {
+    const hasRow = (): boolean => this.row !== undefined;
     return {
+      get hasStandby() {
+        return hasRow();
+      },
       standbyNode: undefined,
       status: () => this.#status(),
       add: async ({ primary, standby, witness }) => {

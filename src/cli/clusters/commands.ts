@@ -2,7 +2,7 @@
 
 import { buildCommand } from "@stricli/core";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { connectTo, parseHost } from "../connect.ts";
+import { connectTo, parseHosts } from "../connect.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "../context.ts";
 import { manyRefs, oneRef } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
@@ -55,8 +55,10 @@ function checkNewContext({ env }: CliContext, added: SavedContext): void {
     throw new DavitError("invalid_input", `'${name}' is not a valid name for a context`, {
       hint: `use up to 63 letters, digits, dots, - and _. '${DEFAULT_CONTEXT}' always means the coordinator on this machine`,
     });
-  const address = parseHost(host, env);
-  if (host === "" || (address.kind === "socket" && !address.path.startsWith("/")))
+  const isRelative = parseHosts(host, env).some(
+    (address) => address.kind === "socket" && !address.path.startsWith("/"),
+  );
+  if (host === "" || isRelative)
     throw new DavitError("invalid_input", `cannot add the context ${name}: the path '${host}' is not absolute`, {
       hint: "a context works in every folder, so write the whole path of the socket",
     });
@@ -72,7 +74,7 @@ function checkNewContext({ env }: CliContext, added: SavedContext): void {
 }
 
 async function readToken(context: CliContext, host: string): Promise<string> {
-  if (parseHost(host, context.env).kind !== "url")
+  if (!parseHosts(host, context.env).some(({ kind }) => kind === "url"))
     throw new DavitError("invalid_input", `${host} takes no token: only http and https addresses do`, {
       hint: "leave out --token-stdin",
     });
@@ -85,14 +87,14 @@ async function readToken(context: CliContext, host: string): Promise<string> {
 
 async function checkConnection(context: CliContext, { name, host, token }: SavedContext): Promise<void> {
   const { env } = context;
-  const address = parseHost(host, env);
-  if (address.kind === "url" && token === undefined && !env["DAVIT_TOKEN"])
+  const addresses = parseHosts(host, env);
+  if (addresses.some(({ kind }) => kind === "url") && token === undefined && !env["DAVIT_TOKEN"])
     throw new DavitError("unauthenticated", `cannot add the context ${name}: ${host} needs a token`, {
       hint: "pass one with --token-stdin. An admin creates it with davit token create",
     });
   printInfo(context, `connecting to ${host}`);
   try {
-    const client = await connectTo(address, env, token);
+    const client = await connectTo(addresses, env, token);
     await client("GET /v1/stacks");
   } catch (cause) {
     const error = cause instanceof DavitError ? cause : new DavitError("unavailable", reasonOf(cause));

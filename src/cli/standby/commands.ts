@@ -1,17 +1,15 @@
 // Defines the `davit standby` commands, which manage the second coordinator that takes over when the first one fails.
 
 import { buildCommand } from "@stricli/core";
-import type { JoinProgress } from "../../contract/nodes.ts";
+import { NoAnswerError } from "../../client/response-errors.ts";
 import type { StandbyView } from "../../contract/standby.ts";
 import { DavitError } from "../../core/model/errors.ts";
+import { isUnavoidable } from "../../core/pair/status.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
-import { waitForChange } from "../poll.ts";
 import { nodeNames, oneRef } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
-
-/** How long a command waits while nothing is being copied. A pair that has not formed by then needs a person. */
-const SETTLE_TIMEOUT_MS = 60_000;
+import { notCompleteError, progressPrinter, waitForPair } from "./wait.ts";
 
 const standbyAdd = buildCommand<{ readonly witness?: string }, [string], CliContext>({
   docs: {
@@ -35,11 +33,11 @@ const standbyAdd = buildCommand<{ readonly witness?: string }, [string], CliCont
   async func({ witness }, node) {
     const client = await this.client();
     const request = { node, ...(witness === undefined ? {} : { witness }) };
-    const { name } = await client.addStandby(request, progressPrinter(this, node));
+    const { name } = await client.addStandby(request, progressPrinter(this, node)).catch(explainCut);
     const witnessName = witness && (await client("GET /v1/nodes/{ref}", { ref: witness })).name;
     const hasRoles = (view: StandbyView): boolean =>
       view.standby === name && (witnessName === undefined || view.witness === witnessName);
-    await waitForPair(this, "the copy", hasRoles);
+    await showWhenSettled(this, "the copy", hasRoles);
   },
 });
 
@@ -64,7 +62,7 @@ const standbySwitch = buildCommand<Record<never, never>, [], CliContext>({
   async func() {
     const { standby } = await (await this.client())("POST /v1/standby/switch");
     printInfo(this, `${standby} takes over …`);
-    await waitForPair(this, "the switch", ({ primary }) => primary === standby);
+    await showWhenSettled(this, "the switch", ({ primary }) => primary === standby);
   },
 });
 
@@ -76,48 +74,34 @@ const standbyRm = buildCommand<Record<never, never>, [string], CliContext>({
   },
   parameters: { positional: oneRef("NODE", "name, ID or start of the ID", nodeNames) },
   async func(_flags, node) {
-    const { name } = await (await this.client()).removeStandby(node, progressPrinter(this, node));
+    const { name } = await (await this.client()).removeStandby(node, progressPrinter(this, node)).catch(explainCut);
     printResult(this, `${name} is no longer the standby`);
   },
 });
 
-/** Prints the start of each step, and the results that say more than that. */
-function progressPrinter(context: CliContext, node: string): (progress: JoinProgress) => void {
-  let lastMessage = "";
-  return ({ state, message }) => {
-    if (message !== lastMessage) printInfo(context, `${node}: ${message}${state === "started" ? " …" : ""}`);
-    lastMessage = message;
-  };
-}
-
 /** Waits until the pair has these roles and is as safe as its machines allow, then prints it. */
-async function waitForPair(
+async function showWhenSettled(
   context: CliContext,
   operation: string,
   hasRoles: (view: StandbyView) => boolean,
 ): Promise<void> {
   const client = await context.client();
-  const hasThirdNode = (await client("GET /v1/nodes").catch(() => undefined))?.length !== 2;
+  const nodeCount = (await client("GET /v1/nodes").catch(() => undefined))?.length ?? Infinity;
   const isSettled = (view: StandbyView): boolean =>
-    hasRoles(view) &&
-    (view.state === "protected" || (!hasThirdNode && view.isPaired && view.problem?.kind === "no_witness"));
-  let lastCopyingMs = context.nowMs();
-  const view = await waitForChange(context, {
-    operation,
-    progressCommand: "davit standby ls",
-    read: () => client("GET /v1/standby"),
-    isDone: (current) => {
-      if (current.problem?.kind === "copying") lastCopyingMs = context.nowMs();
-      return isSettled(current) || context.nowMs() - lastCopyingMs > SETTLE_TIMEOUT_MS;
-    },
-    describe: ({ problem }) => (problem?.kind === "copying" ? `${problem.message} …` : undefined),
-    timeoutMs: Infinity,
-  });
+    hasRoles(view) && (view.state === "protected" || isUnavoidable(view.problem, nodeCount));
+  const view = await waitForPair(context, operation, () => client("GET /v1/standby"), isSettled);
   if (view === undefined) return;
   printResult(context, renderStandby(view));
-  if (isSettled(view)) return;
-  throw new DavitError("timeout", `${operation} is not complete after ${SETTLE_TIMEOUT_MS / 1_000} s`, {
-    hint: "davit keeps trying. See the reason above, and journalctl -u davit on both machines",
+  if (!isSettled(view))
+    throw notCompleteError(operation, view, "davit keeps trying. See journalctl -u davit on both machines");
+}
+
+/** The standby stops during `add` and `rm`, which cuts a connection that went through it. */
+function explainCut(error: unknown): never {
+  if (!(error instanceof NoAnswerError)) throw error;
+  throw new DavitError(error.code, error.message, {
+    hint: "davit standby ls shows the result. This command stops the standby, so send it to the primary's address only",
+    cause: error,
   });
 }
 

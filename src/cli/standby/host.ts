@@ -8,16 +8,16 @@ import { buildCommand } from "@stricli/core";
 import packageJson from "../../../package.json" with { type: "json" };
 import { DavitError } from "../../core/model/errors.ts";
 import { MEMBER_FILE, type MemberIdentity } from "../../core/pair/row.ts";
-import type { StandbyRemoval, StandbySetUp, StandbySetUpResult } from "../../core/pair/set-up.ts";
+import type { StandbyRemoval, StandbyRemovalResult, StandbySetUp, StandbySetUpResult } from "../../core/pair/set-up.ts";
+import { readFileOrEmpty } from "../../ssh/local-file.ts";
 import { connectTo } from "../connect.ts";
 import { type CliContext, printResult } from "../context.ts";
 import { oneRef } from "../refs.ts";
-import { installBinary } from "../system/install-binary.ts";
+import { installBinary, removeInstalledBinaries } from "../system/install-binary.ts";
 import {
   enableService,
   findService,
   isServiceActive,
-  readFileOrEmpty,
   startService,
   systemctl,
   thisMachine,
@@ -37,7 +37,7 @@ import {
 /** What a coordinator writes to its data directory, except the folders `replaced-…` with earlier data. */
 const OWN_FILES = [
   /^davit\.db(\.copy|\.schema-\d+)?(-wal|-shm)?$/,
-  /^davit\.sock(-network|-loopback)?$/,
+  /^(davit\.sock(-network|-loopback)?|dashboard\.sock|token\.sock)$/,
   /^(secret\.key|usage\.gz|member\.json|votes\.json)(\.new)?$/,
   /^agent-\w+-[0-9a-f]+\.gz$/,
   /^(images|lock|disk-test)$/,
@@ -56,7 +56,7 @@ export const standbyHost = buildCommand<Record<never, never>, [string], CliConte
     // The agent's mask would hide the unit and the options from other users.
     process.umask(0o022);
     const request: unknown = JSON.parse(await this.readStdin());
-    if (verb === "rm") return removeStandby(request as StandbyRemoval);
+    if (verb === "rm") return printResult(this, JSON.stringify(removeStandby(request as StandbyRemoval)));
     return printResult(this, JSON.stringify(await addStandby(this, request as StandbySetUp)));
   },
 });
@@ -78,9 +78,13 @@ async function addStandby(context: CliContext, setUp: StandbySetUp): Promise<Sta
     throw error;
   });
   writeFileIfChanged(context, OPTIONS_FILE, options);
-  if (!isPackaged) writeFileIfChanged(context, UNIT_PATH, renderUnit(binary));
+  // The unit of an earlier standby would override that of the package.
+  const previousUnit = readFileOrEmpty(UNIT_PATH);
+  if (isPackaged) rmSync(UNIT_PATH, { force: true });
+  else writeFileIfChanged(context, UNIT_PATH, renderUnit(binary));
   enableService();
   startService();
+  if (isPackaged) removeInstalledBinaries(context, previousUnit);
   return {
     ...(isPackaged ? {} : { binaryFolder: dirname(binary) }),
     notes: [...notes, ...(kept === undefined ? [] : [`the data that was there before is in ${kept}`])],
@@ -113,15 +117,15 @@ export function refuseStoppedCoordinator(dataDir: string): void {
 }
 
 /** Deletes only the data of this pair. */
-function removeStandby({ pair }: StandbyRemoval): void {
+function removeStandby({ pair }: StandbyRemoval): StandbyRemovalResult {
   const dataDir = findService()?.dataDir ?? DATA_DIR;
   const text = readFileOrEmpty(join(dataDir, MEMBER_FILE));
-  if (text === "" && !existsSync(join(dataDir, "secret.key"))) return;
-  if (text === "" || (JSON.parse(text) as MemberIdentity).pair !== pair)
-    throw new DavitError("conflict", `the data in ${dataDir} is no longer that of this standby, so it stays`);
+  if (text === "" && !existsSync(join(dataDir, "secret.key"))) return {};
+  if (text === "" || (JSON.parse(text) as MemberIdentity).pair !== pair) return { keptDataDir: dataDir };
   systemctl("disable", "--now", UNIT_NAME);
   // The member's file goes last, because it marks the rest as a standby's data.
   const names = readdirSync(dataDir).filter((name) => isOwnFile(name) && name !== MEMBER_FILE);
   for (const name of [...names, MEMBER_FILE]) rmSync(join(dataDir, name), { recursive: true, force: true });
   if (dataDir === DATA_DIR && readdirSync(dataDir).length === 0) rmdirSync(dataDir);
+  return {};
 }

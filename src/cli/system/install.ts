@@ -7,10 +7,12 @@ import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
 import { describeRecoveryKey } from "../../core/model/state-backup.ts";
+import { MEMBER_FILE } from "../../core/pair/row.ts";
+import { readFileOrEmpty } from "../../ssh/local-file.ts";
 import { connectTo } from "../connect.ts";
-import { type CliContext, printResult } from "../context.ts";
+import { type CliContext, printInfo, printResult } from "../context.ts";
 import { installBinary, removeInstalledBinaries } from "./install-binary.ts";
-import { enableService, systemctl, readFileOrEmpty, UNIT_PATH, waitUntilReady, writeFileIfChanged } from "./service.ts";
+import { enableService, systemctl, UNIT_PATH, waitUntilReady, writeFileIfChanged } from "./service.ts";
 import {
   DATA_DIR,
   OPTIONS_FILE,
@@ -87,7 +89,7 @@ async function installUnit(this: CliContext, installFlags: InstallFlags): Promis
   checkFlags(flags);
   const binary = installBinary(this);
   const dataDir = flags["--data-dir"] ?? DATA_DIR;
-  const isNew = !existsSync(`${dataDir}/davit.db`);
+  const isNew = !["davit.db", MEMBER_FILE].some((name) => existsSync(`${dataDir}/${name}`));
   mkdirSync(dataDir, { recursive: true, mode: 0o700 });
   writeFileIfChanged(this, OPTIONS_FILE, options);
   // The options file is written before the systemd unit. A unit from version 0.1.0 contains its own options, so it
@@ -98,7 +100,9 @@ async function installUnit(this: CliContext, installFlags: InstallFlags): Promis
   try {
     enableService();
     systemctl("restart", UNIT_NAME);
-    await waitUntilReady(this, dataDir);
+    const { problem } = (await waitUntilReady(this, dataDir, true)) ?? {};
+    if (problem !== undefined)
+      printInfo(this, `warning: there is no primary: ${problem.message}. See davit standby ls`);
   } catch (error) {
     if (binary === PACKAGED_BINARY && previousUnit !== "") restorePreviousUnit(this, previousUnit);
     throw error;

@@ -2,10 +2,12 @@
 // state. The service was created by `davit install` or by the Debian package.
 
 import { execFileSync } from "node:child_process";
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { dirname } from "node:path";
+import type { StandbyView } from "../../contract/standby.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { readFileOrEmpty } from "../../ssh/local-file.ts";
 import { connectTo } from "../connect.ts";
 import { type CliContext, printResult } from "../context.ts";
 import { poll } from "../poll.ts";
@@ -25,6 +27,9 @@ const READY_TIMEOUT_MS = 15_000;
  * busy.
  */
 const SLOW_START_TIMEOUT_MS = 120_000;
+
+/** A member of a pair that has no primary after this time waits for another machine, or for a person. */
+const PRIMARY_TIMEOUT_MS = 10_000;
 
 export type InstalledService = { readonly dataDir: string; readonly flags: UpFlags };
 
@@ -85,26 +90,40 @@ export function systemctl(...args: string[]): void {
   }
 }
 
-export async function waitUntilReady(context: CliContext, dataDir: string): Promise<void> {
+/**
+ * Waits until the coordinator answers. With `mayWait`, a member of a pair that runs but has no primary counts too, and
+ * the result is then what it says about the pair.
+ */
+export async function waitUntilReady(
+  context: CliContext,
+  dataDir: string,
+  mayWait = false,
+): Promise<StandbyView | undefined> {
   const client = await connectTo({ kind: "socket", path: `${dataDir}/davit.sock` }, context.env);
-  const checkHealth = (): Promise<{ readonly error: unknown } | undefined> =>
-    client("GET /v1/health").then(
-      () => undefined,
-      (error: unknown) => ({ error }),
-    );
   const pid = readProperty("MainPID");
   const isSameProcess = (): boolean => Number(pid) > 0 && readProperty("MainPID") === pid;
   const startMs = context.nowMs();
-  const failure = await poll(context, {
-    read: checkHealth,
-    isDone: (result) => result === undefined || (context.nowMs() - startMs >= READY_TIMEOUT_MS && !isSameProcess()),
+  const check = async (): Promise<{ readonly error?: unknown; readonly view?: StandbyView }> => {
+    try {
+      await client("GET /v1/health");
+      return {};
+    } catch (error) {
+      if (!mayWait || context.nowMs() - startMs < PRIMARY_TIMEOUT_MS) return { error };
+      const view = await client("GET /v1/standby").catch(() => undefined);
+      return view?.state === "waiting" ? { view } : { error };
+    }
+  };
+  const { error, view } = await poll(context, {
+    read: check,
+    isDone: (result) =>
+      result.error === undefined || (context.nowMs() - startMs >= READY_TIMEOUT_MS && !isSameProcess()),
     timeoutMs: SLOW_START_TIMEOUT_MS,
   });
-  if (failure !== undefined)
-    throw new DavitError("timeout", `the coordinator was started, but does not answer: ${reasonOf(failure.error)}`, {
-      hint: "see its log: journalctl -u davit",
-      cause: failure.error,
-    });
+  if (error === undefined) return view;
+  throw new DavitError("timeout", `the coordinator was started, but does not answer: ${reasonOf(error)}`, {
+    hint: "see its log: journalctl -u davit",
+    cause: error,
+  });
 }
 
 export function thisMachine(): Machine {
@@ -113,11 +132,6 @@ export function thisMachine(): Machine {
   );
   const addresses = new Set(["0.0.0.0", "[::]", ...localAddresses]);
   return { hasAddress: (address) => addresses.has(address), hasFile: existsSync };
-}
-
-/** Returns "" if the file does not exist. */
-export function readFileOrEmpty(path: string): string {
-  return existsSync(path) ? readFileSync(path, "utf8") : "";
 }
 
 export function writeFileIfChanged(context: CliContext, path: string, text: string): void {

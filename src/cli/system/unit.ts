@@ -4,12 +4,12 @@
 import { DavitError } from "../../core/model/errors.ts";
 import { INSTALLED_DATA_DIR } from "../../ssh/paths.ts";
 
+export { PACKAGED_BINARY } from "../../ssh/paths.ts";
+
 /** Options of `davit up`, keyed by flag. A flag without a value maps to "". */
 export type UpFlags = Readonly<Record<string, string>>;
 
 export const UNIT_NAME = "davit.service";
-/** The binary of the Debian package, which also ships the unit. */
-export const PACKAGED_BINARY = "/usr/lib/davit/davit";
 /** The file with the coordinator's options. The unit reads it at each start. */
 export const OPTIONS_FILE = "/etc/default/davit";
 /** The default data directory. */

@@ -1,5 +1,6 @@
 // Defines `davit upgrade`, which upgrades the coordinator and then the agents one by one. With --back it downgrades in
-// the opposite order. It runs all checks first. After an interruption, the same command resumes.
+// the opposite order. It runs all checks first. After an interruption, the same command resumes. If there is a standby,
+// the coordinator on the machine that the command reaches comes first, then the other one.
 
 import { statSync } from "node:fs";
 import { buildCommand } from "@stricli/core";
@@ -10,12 +11,13 @@ import { PROTOCOL_VERSION } from "../../core/protocol/frames.ts";
 import { findUnsupportedFeature } from "../../core/protocol/agent-features.ts";
 import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
 import { type CliContext, askConfirmation, printCluster, printInfo, printResult } from "../context.ts";
-import { poll } from "../poll.ts";
+import { isDetached, poll } from "../poll.ts";
 import { findBinary } from "../upgrade/binaries.ts";
 import {
   type CoordinatorFacts,
   type CoordinatorHost,
   readSupportedFormats,
+  readVersion,
   inspectCoordinator,
   removeStartLimit,
   restartCoordinator,
@@ -23,6 +25,7 @@ import {
   downgradeCoordinator,
 } from "../upgrade/coordinator-host.ts";
 import { type LoginFlags, NodeUpgrader } from "../upgrade/nodes.ts";
+import { PairUpgrade, requireUpgradedStandby } from "../upgrade/pair.ts";
 import {
   type CoordinatorStep,
   findNodeProblems,
@@ -59,7 +62,7 @@ export const upgrade = buildCommand<Flags, [], CliContext>({
   docs: {
     brief: "upgrade the coordinator, then the nodes one by one, to this version of davit",
     fullDescription:
-      "Upgrades the coordinator, then the nodes one by one. Run it with the new davit, on the coordinator's machine (as root) or with DAVIT_HOST=ssh://user@host. It checks everything first, shows its plan and asks. No container restarts, and connections stay open. It stops at the first problem; run it again to continue. SSH is needed only for nodes that still run version 0.1.0: --user, --identity and --ssh-config apply to those. --back returns to the version before the last upgrade and keeps the current data.",
+      "Upgrades the coordinator, then the nodes one by one. Run it with the new davit, on the coordinator's machine (as root) or with DAVIT_HOST=ssh://user@host. With a standby, either machine will do, and both are upgraded. It checks everything first, shows its plan and asks. No container restarts, and connections stay open. It stops at the first problem; run it again to continue. SSH is needed only for nodes that still run version 0.1.0: --user, --identity and --ssh-config apply to those. --back returns to the version before the last upgrade and keeps the current data.",
   },
   parameters: {
     flags: {
@@ -93,6 +96,7 @@ async function runUpgrade(this: CliContext, flags: Flags): Promise<void> {
   // Without access to the coordinator's machine, only the nodes can be upgraded.
   if (host === undefined) {
     await requireSameVersion(this);
+    await requireUpgradedStandby(this);
     const steps = planNodes(await waitForSettledNodes(this));
     if (await confirmPlan(this, flags, renderPlan("none", steps), await areNodesUpToDate(this, steps)))
       await upgradeNodes(this, upgrader, steps, false);
@@ -129,12 +133,18 @@ async function upgradeCluster(
   // An object is not a step. It describes why the coordinator cannot be upgraded.
   if (typeof step === "object") return throwIfProblems([step, ...problems]);
   throwIfProblems(problems);
-  if (step !== "none") await refuseIfPair(context, "upgrade the coordinator");
-  const isUpToDate = step === "none" && (await areNodesUpToDate(context, steps));
-  if (!(await confirmPlan(context, flags, renderPlan(step, steps), isUpToDate))) return;
+  const pair = new PairUpgrade(context, facts, targets, (await readVersion(target.path)) ?? packageJson.version);
+  const pairPlan = await pair.check(nodes, step);
+  const isUpToDate = step === "none" && pairPlan?.otherStep !== "replace" && (await areNodesUpToDate(context, steps));
+  if (!(await confirmPlan(context, flags, renderPlan(step, steps, pairPlan), isUpToDate))) return;
   await uploadOtherArchitectures(host, facts, targets, coordinatorArch);
   await upgradeCoordinator(context, host, facts, step, target);
   if (step !== "none") await waitForReconnect(context, nodes);
+  await pair.upgradeOther(async () => {
+    await waitForReconnect(context, nodes);
+    return await waitForSettledNodes(context);
+  }, upgrader);
+  if (isDetached(context)) return;
   // Plan again, because the previous coordinator may have had no information about some agents.
   await upgradeNodes(context, upgrader, planNodes(await waitForSettledNodes(context)), false);
 }
@@ -197,7 +207,7 @@ async function downgradeCluster(
     throw new DavitError("conflict", `cannot return to the previous version: ${facts.binary}.previous does not run`, {
       hint: "nothing was changed. Put the binary of the previous release at that path, then run the same command again",
     });
-  await refuseIfPair(context, "return to the previous version");
+  await refuseIfPair(context);
   const formats = facts.previousFormats;
   const nodes = await listNodesIfReachable(context, facts);
   await checkServicesSupported(context, nodes, formats.protocol);
@@ -220,13 +230,13 @@ async function downgradeCluster(
 }
 
 /**
- * A restart would hand over to the standby, which has the other version. A coordinator that does not answer passes this
+ * A standby must never be older than its primary. A coordinator that does not answer passes this
  * check, but a member's database is never converted back.
  */
-async function refuseIfPair(context: CliContext, action: string): Promise<void> {
+async function refuseIfPair(context: CliContext): Promise<void> {
   const view = await (await context.client())("GET /v1/standby").catch(() => undefined);
   if (view === undefined || view.state === "none") return;
-  throw new DavitError("conflict", `cannot ${action}: the cluster has a standby`, {
+  throw new DavitError("conflict", "cannot return to the previous version: the cluster has a standby", {
     hint: `nothing was changed. Run davit standby rm ${view.standby ?? "NODE"}, then this command on the primary's machine`,
   });
 }

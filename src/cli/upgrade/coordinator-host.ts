@@ -21,10 +21,24 @@ export type CoordinatorHost = {
 };
 
 /**
- * Opens a root shell on the coordinator's machine. Returns undefined if only its HTTP API is reachable. Rejects if root
- * access is not possible.
+ * Opens a root shell on the first of these machines that allows it. Returns undefined if all addresses are those of the
+ * HTTP API. Rejects with the first error if root access is not possible.
  */
 export async function openCoordinatorHost(
+  addresses: readonly CoordinatorAddress[],
+  env: Environment,
+  sudoPassword: string | undefined,
+): Promise<{ readonly host: CoordinatorHost; readonly address: CoordinatorAddress } | undefined> {
+  const errors: unknown[] = [];
+  for (const address of addresses) {
+    const host = await openHost(address, env, sudoPassword).catch((error: unknown) => void errors.push(error));
+    if (host !== undefined) return { host, address };
+  }
+  if (errors.length > 0) throw errors[0];
+  return undefined;
+}
+
+async function openHost(
   address: CoordinatorAddress,
   env: Environment,
   sudoPassword: string | undefined,
@@ -84,6 +98,8 @@ export type CoordinatorFacts = {
   /** The Debian package that the binary belongs to, if any. */
   readonly package: string;
   readonly freeBytes: number;
+  /** The ID of this machine's node, if its coordinator is a primary or a standby. */
+  readonly memberNode: string;
   /** The output of `uname -m`. */
   readonly machine: string;
 };
@@ -118,6 +134,7 @@ export async function inspectCoordinator({ shell, socketPath }: CoordinatorHost)
     previousFormats: parseFormats(fact("previousFormats")),
     package: fact("package"),
     freeBytes: Number(fact("free")) * 1024,
+    memberNode: fact("memberNode"),
     machine: fact("machine"),
   };
 }
@@ -154,6 +171,11 @@ function parseFormats(text: string): Formats {
 export async function readSupportedFormats(path: string): Promise<Formats | undefined> {
   const { exitCode, stdout } = await execLocally([path, "up", "--print-formats"]);
   return exitCode === 126 || exitCode === 127 ? undefined : parseFormats(stdout.trim());
+}
+
+/** Returns the version of a davit binary, or undefined if it cannot run on this machine. */
+export async function readVersion(path: string): Promise<string | undefined> {
+  return /\d+\.\d+\.\d\S*/.exec((await execLocally([path, "--version"])).stdout)?.[0];
 }
 
 /** Restores the previous binary and starts it with the current data. */

@@ -1,6 +1,7 @@
 // Renders the plan of an upgrade as a table, which `davit upgrade` shows before it changes anything.
 
 import { renderTable } from "../render/table.ts";
+import type { OtherStep, Pair } from "./pair-plan.ts";
 import type { CoordinatorStep, NodeStep } from "./plan.ts";
 
 const COORDINATOR_STEP_LABELS: Readonly<Record<CoordinatorStep | "package", string>> = {
@@ -8,6 +9,12 @@ const COORDINATOR_STEP_LABELS: Readonly<Record<CoordinatorStep | "package", stri
   none: "nothing to do: it already has this version",
   restart: "restart: the version is already installed",
   replace: "replace and restart",
+};
+
+const OTHER_STEP_LABELS: Readonly<Record<OtherStep, string>> = {
+  none: COORDINATOR_STEP_LABELS.none,
+  replace: "replace and restart, while it is the standby",
+  skip: "its node is not connected: skip",
 };
 
 const NODE_STEP_LABELS: Readonly<Record<NodeStep["method"], string>> = {
@@ -19,11 +26,22 @@ const NODE_STEP_LABELS: Readonly<Record<NodeStep["method"], string>> = {
 export function renderPlan(
   coordinatorStep: keyof typeof COORDINATOR_STEP_LABELS,
   nodeSteps: readonly NodeStep[],
+  pair?: Pair,
 ): string {
   const rows = nodeSteps.map(({ node, method }) => [node.name, node.agentVersion, NODE_STEP_LABELS[method]]);
   const table = renderTable(
     ["WHERE", "VERSION", "WHAT"],
-    [["coordinator", "", COORDINATOR_STEP_LABELS[coordinatorStep]], ...rows],
+    [...coordinatorRows(COORDINATOR_STEP_LABELS[coordinatorStep], pair), ...rows],
   );
   return `${table}\nNodes are changed one after the other. Containers keep running, except that functions are updated if their runtime changes.`;
+}
+
+function coordinatorRows(label: string, pair: Pair | undefined): readonly (readonly string[])[] {
+  if (pair === undefined) return [["coordinator", "", label]];
+  const row = ({ role, node, installation }: Pair["own"], what: string) => [
+    `${role} on ${node}`,
+    installation?.version ?? "",
+    what,
+  ];
+  return [row(pair.own, label), row(pair.other, OTHER_STEP_LABELS[pair.otherStep])];
 }

@@ -20,3 +20,6 @@ export type StandbySetUpResult = {
 };
 
 export type StandbyRemoval = { readonly pair: string };
+
+/** The last line of the output of `rm`, as JSON. `keptDataDir` has other data than this standby's, so nothing was changed. */
+export type StandbyRemovalResult = { readonly keptDataDir?: string };

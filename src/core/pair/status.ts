@@ -65,10 +65,7 @@ const PROBLEMS: Readonly<Record<PairProblemKind, (names: Names) => readonly [mes
     `the coordinator on ${other} is no longer a member of this pair`,
     `davit standby add ${other}`,
   ],
-  standby_too_old: ({ other }) => [
-    `the standby ${other} runs an older davit than the primary`,
-    `davit standby add ${other}`,
-  ],
+  standby_too_old: ({ other }) => [`the standby ${other} runs an older davit than the primary`, "davit upgrade"],
   standby_disk: ({ other }) => [
     `the standby ${other} cannot write to its disk. Free some space there, or check the disk`,
   ],
@@ -111,6 +108,14 @@ const PROBLEMS: Readonly<Record<PairProblemKind, (names: Names) => readonly [mes
     TAKEOVER,
   ],
 };
+
+/** A primary, a standby and a witness. */
+const MIN_NODES_FOR_WITNESS = 3;
+
+/** Whether this problem is only that two machines cannot have a witness. For them it is the best state. */
+export function isUnavoidable(problem: { readonly kind: string } | undefined, nodeCount: number): boolean {
+  return problem?.kind === "no_witness" && nodeCount < MIN_NODES_FOR_WITNESS;
+}
 
 export function describeProblem({ kind, detail }: PairCause, names: Names): PairProblem {
   const [text, command] = PROBLEMS[kind](names);

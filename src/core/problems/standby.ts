@@ -3,10 +3,8 @@
 
 import type { StandbyView } from "../../contract/standby.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
+import { isUnavoidable } from "../pair/status.ts";
 import { problemOf, subjectOf } from "./problem.ts";
-
-/** A primary, a standby and a witness. */
-const MIN_NODES_FOR_WITNESS = 3;
 
 export function standbyProblems(view: StandbyView, hostName: string, nodeCount: number): readonly ClusterProblem[] {
   const cause = causeOf(view, nodeCount);
@@ -21,8 +19,7 @@ function causeOf(
   { problem, standby, unreachedByStandby }: StandbyView,
   nodeCount: number,
 ): Pick<ClusterProblem, "reason" | "remedy"> | undefined {
-  // Two machines cannot have a witness, so for them this is the best state.
-  if (problem !== undefined && !(problem.kind === "no_witness" && nodeCount < MIN_NODES_FOR_WITNESS)) {
+  if (problem !== undefined && !isUnavoidable(problem, nodeCount)) {
     return {
       reason: problem.message,
       remedy: "Run davit standby ls. It names the command that helps, if there is one.",

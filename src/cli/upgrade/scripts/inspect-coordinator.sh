@@ -52,4 +52,5 @@ if [ -n "$unit" ]; then
 fi
 echo "running ${running:-$(hash_of "$exe")}"
 echo "dataDir $dir"
+echo "memberNode $(sed -n 's/.*"node":"\([^"]*\)".*/\1/p' "$dir/member.json" 2>/dev/null)"
 echo "machine $(uname -m)"

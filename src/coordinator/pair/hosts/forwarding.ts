@@ -123,7 +123,12 @@ function refuse({ view, clock }: ForwarderInput, socket: Socket, audience: Audie
 }
 
 function respond(socket: Socket, message: string, hint = "try again; davit standby ls shows both coordinators"): void {
-  send(socket, 503, "application/problem+json", problemOf(new DavitError("unavailable", message, { hint })));
+  send(
+    socket,
+    503,
+    "application/problem+json",
+    problemOf(new DavitError("unavailable", message, { kind: "no_primary", hint })),
+  );
 }
 
 function send(socket: Socket, status: number, type: string, value: object): void {

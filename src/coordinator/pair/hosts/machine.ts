@@ -1,7 +1,7 @@
 // Reads what a member of a pair must know about the machine that it runs on.
 
-import { existsSync, readFileSync } from "node:fs";
 import { parseNodeFile } from "../../../ssh/bootstrap/node-file.ts";
+import { readFileOrEmpty } from "../../../ssh/local-file.ts";
 import { MEMBER_SOCKET, NODE_FILE, USER } from "../../../ssh/paths.ts";
 
 export type Machine = {
@@ -15,15 +15,11 @@ export type Machine = {
 };
 
 export const THIS_MACHINE: Machine = {
-  isService: () => /\/davit\.service$/m.test(readOrEmpty("/proc/self/cgroup")),
-  nodeId: () => parseNodeFile(readOrEmpty(NODE_FILE))?.nodeId,
+  isService: () => /\/davit\.service$/m.test(readFileOrEmpty("/proc/self/cgroup")),
+  nodeId: () => parseNodeFile(readFileOrEmpty(NODE_FILE))?.nodeId,
   groupId: () => {
-    const id = new RegExp(`^${USER}:[^:]*:(\\d+):`, "m").exec(readOrEmpty("/etc/group"))?.[1];
+    const id = new RegExp(`^${USER}:[^:]*:(\\d+):`, "m").exec(readFileOrEmpty("/etc/group"))?.[1];
     return id === undefined ? undefined : Number(id);
   },
   memberSocket: MEMBER_SOCKET,
 };
-
-function readOrEmpty(path: string): string {
-  return existsSync(path) ? readFileSync(path, "utf8") : "";
-}

@@ -59,7 +59,7 @@ export class MemberHost {
   /** Does nothing without a standby. */
   async start(): Promise<void> {
     const { member, options, clock } = this.#input;
-    if (member.status().role === "single") return;
+    if (!member.hasStandby) return;
     await this.listen();
     this.#forwarder = await startForwarding({
       socketPath: join(options.dataDir, "davit.sock"),

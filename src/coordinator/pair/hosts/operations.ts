@@ -9,8 +9,13 @@ import { DavitError, type ErrorCode, reasonOf } from "../../../core/model/errors
 import type { ImageBlob } from "../../../core/model/image.ts";
 import type { Node } from "../../../core/model/records.ts";
 import type { World } from "../../../core/model/world.ts";
-import type { StandbyRemoval, StandbySetUp, StandbySetUpResult } from "../../../core/pair/set-up.ts";
-import { PROTOCOL_VERSION } from "../../../core/protocol/frames.ts";
+import type {
+  StandbyRemoval,
+  StandbyRemovalResult,
+  StandbySetUp,
+  StandbySetUpResult,
+} from "../../../core/pair/set-up.ts";
+import { FIRST_PROTOCOL_WITH_STANDBY } from "../../../core/protocol/agent-features.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { HostCommands } from "../../../ports/host-shell.ts";
 import type { Log } from "../../../ports/log.ts";
@@ -20,6 +25,7 @@ import { lastLine } from "../../../ssh/host-shell.ts";
 import { AGENT_BINARY } from "../../../ssh/paths.ts";
 import type { AgentBinaries } from "../../nodes/agent-binary.ts";
 import type { Member } from "../member.ts";
+import { inspectMembers } from "./installations.ts";
 import type { Machine } from "./machine.ts";
 import { standbyView } from "./view.ts";
 
@@ -31,7 +37,10 @@ const SWITCH_DELAY_MS = 100;
 type Report = (progress: JoinProgress) => void;
 
 export type StandbyOperationsInput = {
-  readonly member: Pick<Member, "status" | "add" | "remove" | "checkSwitch" | "switchRoles" | "standbyNode">;
+  readonly member: Pick<
+    Member,
+    "hasStandby" | "status" | "add" | "remove" | "checkSwitch" | "switchRoles" | "standbyNode"
+  >;
   readonly machine: Machine;
   /** Starts to listen for the other member, unless it listens already. */
   readonly listen: () => Promise<void>;
@@ -65,7 +74,9 @@ export function createStandbyOperations(input: StandbyOperationsInput): StandbyB
     }
   };
   return {
+    exists: () => member.hasStandby,
     view: () => standbyView(member.status(), input.world().state),
+    members: () => inspectMembers(member.status().row, input.world(), input.commands),
     add: (node, witness, report) => alone(() => addStandby(input, node, witness, report)),
     remove: (node, report) => alone(() => removeStandby(input, node, report)),
     checkSwitch: () => (checkIdle(), member.checkSwitch()),
@@ -97,7 +108,7 @@ async function addStandby(
   const primary = checkRoles(input, node, witness);
   await step(input, report, "check", "compare the versions", () => checkBinary(input, node));
   await input.listen();
-  const isNew = member.status().role === "single";
+  const isNew = !member.hasStandby;
   const memberText = await member.add({
     primary: primary.id,
     standby: node.id,
@@ -156,7 +167,7 @@ function checkRoles({ world, machine }: StandbyOperationsInput, node: Node, witn
     throw refusal("invalid_input", "the witness must be a third node", "name another witness, or leave out --witness");
   for (const { id, name } of [primary, node, ...(witness === undefined ? [] : [witness])]) {
     if (presence.get(id) !== "ready") throw refusal("unavailable", `${name} does not answer`, "see davit node ls");
-    if ((state.nodeStatus.get(id)?.protocol ?? 1) < PROTOCOL_VERSION)
+    if ((state.nodeStatus.get(id)?.protocol ?? 1) < FIRST_PROTOCOL_WITH_STANDBY)
       throw refusal("conflict", `the agent of ${name} is too old`, "run davit upgrade");
   }
   return primary;
@@ -214,13 +225,21 @@ async function removeStandby(input: StandbyOperationsInput, node: Node, report: 
     });
   await step(input, report, "pair", "continue without the standby", () => input.member.remove());
   const removal: StandbyRemoval = { pair: row.id };
+  const skip = (message: string): void => report({ step: "uninstall", state: "skipped", message, elapsedMs: 0 });
+  const startedMs = input.clock.bootMs();
+  const progress = { step: "uninstall", message: "stop its service and delete its data" };
+  report({ ...progress, state: "started", elapsedMs: 0 });
   try {
-    await step(input, report, "uninstall", "stop its service and delete its data", () =>
-      runOnHost(input, node, "rm", removal),
-    );
+    // An older agent prints nothing.
+    const output = (await runOnHost(input, node, "rm", removal)).trim() || "{}";
+    const { keptDataDir } = JSON.parse(output) as StandbyRemovalResult;
+    if (keptDataDir !== undefined)
+      return skip(`the data in ${keptDataDir} is no longer that of this standby, so the data and the service stay`);
+    report({ ...progress, state: "done", elapsedMs: input.clock.bootMs() - startedMs });
   } catch (error) {
-    const message = `its data and keys are still there, but it cannot take over: ${reasonOf(error)}. When the machine is back, run systemctl disable --now davit there, and delete its data directory`;
-    report({ step: "uninstall", state: "skipped", message, elapsedMs: 0 });
+    skip(
+      `its data and keys are still there, but it cannot take over: ${reasonOf(error)}. When the machine is back, run sudo davit standby ls there. Only if it still waits as a member of this pair, run systemctl disable --now davit and delete its data directory`,
+    );
   }
 }
 

@@ -26,9 +26,11 @@ export async function prepareStandbyData(
   { load, stagingDir, replace }: DataAccess,
 ): Promise<string | undefined> {
   const files = { [MEMBER_FILE]: Buffer.from(memberText), "secret.key": Buffer.from(secretKey, "base64") };
-  const isInPlace = ([name, bytes]: readonly [string, Buffer]): boolean =>
-    existsSync(join(dataDir, name)) && readFileSync(join(dataDir, name)).equals(bytes);
-  if (Object.entries(files).every(isInPlace)) return undefined;
+  const read = (name: string): Buffer | undefined =>
+    existsSync(join(dataDir, name)) ? readFileSync(join(dataDir, name)) : undefined;
+  // A member that began as the primary has written its own file, with padding.
+  const isThisMember = read(MEMBER_FILE)?.toString().trim() === memberText;
+  if (isThisMember && read("secret.key")?.equals(files["secret.key"]) === true) return undefined;
   const state = await load();
   const isEmpty = state === undefined || isEmptyCluster(state);
   if (!isEmpty && clusterOf(state).id !== clusterId)

@@ -1,0 +1,114 @@
+// Sends each request to one of several addresses, which belong to a primary coordinator and its standby. A health check
+// first finds an address that has a primary, so that a dead machine never gets the request. A read without an answer is
+// repeated. A write is repeated only if the answer says that nothing was done.
+
+import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { NoAnswerError } from "./response-errors.ts";
+import type { ApiRequest, Transport } from "./transport.ts";
+
+export type FailoverOptions = {
+  readonly nowMs: () => number;
+  /** Resolves after the delay, or when the signal aborts. */
+  readonly pause: (delayMs: number, signal: AbortSignal | undefined) => Promise<void>;
+  /** Gets a sentence for the user when a request begins to wait for a primary. */
+  readonly onWait?: ((message: string) => void) | undefined;
+};
+
+/** How long a request is repeated. The standby of a primary with a hanging disk takes over after about 10 s. */
+const RETRY_TIMEOUT_MS = 15_000;
+const RETRY_DELAY_MS = 500;
+/** How long an address has for the health check before the next one is asked too. */
+const NEXT_ADDRESS_DELAY_MS = 1_000;
+const HEALTH_CHECK = { method: "GET", path: "/v1/health" } as const;
+
+/** The first transport is preferred, until another one has answered in its place. */
+export function createFailoverTransport(transports: readonly Transport[], options: FailoverOptions): Transport {
+  let order = transports;
+  const choose = async (): Promise<Choice> => {
+    const choice = await findAnswering(order, options);
+    order = [choice.transport, ...order.filter((other) => other !== choice.transport)];
+    return choice;
+  };
+  const send = <Result>(call: ApiRequest, isRead: boolean, run: (transport: Transport) => Promise<Result>) =>
+    repeat(options, call, isRead, choose, run);
+  return {
+    json: (call) => send(call, call.method === "GET", (transport) => transport.json(call)),
+    bytes: (call) => send(call, call.method === "GET", (transport) => transport.bytes(call)),
+    stream: (call) => send(call, call.method === "GET", (transport) => transport.stream(call)),
+    // An upgrade uses GET, but it starts a command in a container.
+    upgrade: (call) => send(call, false, (transport) => transport.upgrade(call)),
+  };
+}
+
+async function repeat<Result>(
+  { nowMs, pause, onWait }: FailoverOptions,
+  call: ApiRequest,
+  isRead: boolean,
+  choose: () => Promise<Choice>,
+  run: (transport: Transport) => Promise<Result>,
+): Promise<Result> {
+  let deadlineMs: number | undefined;
+  for (;;) {
+    const { transport, noPrimaryError } = await choose();
+    try {
+      // An archive can be read only once, so it is not sent to a member that would refuse it.
+      if (call.archive !== undefined && noPrimaryError !== undefined) throw noPrimaryError;
+      return await run(transport);
+    } catch (error) {
+      if (error instanceof NoAnswerError && !isRead) throw unknownOutcomeError(error);
+      const isRefused = error === noPrimaryError || (hasNoPrimary(error) && call.archive === undefined);
+      if (!(isRefused || error instanceof NoAnswerError) || call.signal?.aborted === true) throw error;
+      if (deadlineMs === undefined) onWait?.(`waiting up to ${RETRY_TIMEOUT_MS / 1_000} s for a primary coordinator …`);
+      deadlineMs ??= nowMs() + RETRY_TIMEOUT_MS;
+      if (nowMs() >= deadlineMs) throw error;
+    }
+    await pause(RETRY_DELAY_MS, call.signal);
+  }
+}
+
+type Choice = { readonly transport: Transport; readonly noPrimaryError?: unknown };
+
+/** Resolves with the first transport that has a primary, or else with one that answers at all. */
+async function findAnswering(transports: readonly Transport[], { pause }: FailoverOptions): Promise<Choice> {
+  const abort = new AbortController();
+  const { signal } = abort;
+  let turn: Promise<unknown> = Promise.resolve();
+  const choices = transports.map(async (transport): Promise<Choice> => {
+    const ownTurn = turn;
+    const check = ownTurn.then(() => (signal.throwIfAborted(), transport.json({ ...HEALTH_CHECK, signal })));
+    turn = ownTurn.then(() => Promise.race([whenRejected(check), pause(NEXT_ADDRESS_DELAY_MS, signal)]));
+    try {
+      await check;
+      return { transport };
+    } catch (error) {
+      if (!hasNoPrimary(error)) throw error;
+      await pause(NEXT_ADDRESS_DELAY_MS, signal);
+      return { transport, noPrimaryError: error };
+    }
+  });
+  try {
+    return await Promise.any(choices);
+  } catch (cause) {
+    throw new DavitError("unavailable", "no coordinator answers at any of the addresses", {
+      details: (cause as AggregateError).errors.map((error: unknown) => ({ message: reasonOf(error) })),
+      hint: "check the addresses, and that davit.service runs on these machines",
+    });
+  } finally {
+    abort.abort();
+  }
+}
+
+function whenRejected(promise: Promise<unknown>): Promise<void> {
+  return new Promise((resolve) => void promise.catch(() => resolve()));
+}
+
+function hasNoPrimary(error: unknown): boolean {
+  return error instanceof DavitError && error.kind === "no_primary";
+}
+
+function unknownOutcomeError(cause: DavitError): DavitError {
+  return new DavitError(cause.code, cause.message, {
+    hint: "the request may or may not have been carried out, so davit did not repeat it. Look at the result, or run the command again",
+    cause,
+  });
+}

@@ -1,0 +1,37 @@
+// Finds out through their agents which builds of davit the primary and the standby run. `davit upgrade` reaches only one
+// of the two machines itself, and plans with this what to do on the other.
+
+import type { MemberView } from "../../../contract/standby.ts";
+import type { Node } from "../../../core/model/records.ts";
+import type { World } from "../../../core/model/world.ts";
+import type { PairRow } from "../../../core/pair/row.ts";
+import type { HostCommands } from "../../../ports/host-shell.ts";
+import { PACKAGED_BINARY } from "../../../ssh/paths.ts";
+import { scriptArgv } from "../../../ssh/script.ts";
+import inspectScript from "./inspect-member.sh" with { type: "text" };
+
+/** The script hashes a binary of 120 MB, which is slow on a busy host. */
+const INSPECT_TIMEOUT_MS = 60_000;
+
+export async function inspectMembers(
+  row: PairRow | undefined,
+  { state, presence }: World,
+  commands: (node: Node) => HostCommands,
+): Promise<readonly MemberView[]> {
+  if (row === undefined) return [];
+  const members = (["primary", "standby"] as const).map(async (role): Promise<MemberView> => {
+    const nodeId = row[role];
+    const node = state.node.get(nodeId);
+    const installation = node && presence.get(nodeId) !== "lost" ? await inspect(commands(node)) : undefined;
+    return { role, nodeId, node: node?.name ?? nodeId, ...(installation && { installation }) };
+  });
+  return await Promise.all(members);
+}
+
+async function inspect(shell: HostCommands): Promise<MemberView["installation"]> {
+  const argv = scriptArgv("davit-member", inspectScript, PACKAGED_BINARY);
+  const result = await shell.exec(argv, { timeoutMs: INSPECT_TIMEOUT_MS }).catch(() => undefined);
+  if (result?.exitCode !== 0) return undefined;
+  const [sha256 = "", version = "", origin] = result.stdout.split("\n");
+  return { sha256, version, isPackaged: origin === "package" };
+}

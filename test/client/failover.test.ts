@@ -1,0 +1,127 @@
+// Tests how a client with the addresses of a primary and its standby chooses one, and which requests it repeats.
+
+import { mkdtempSync, rmSync } from "node:fs";
+import { createServer, type ServerResponse } from "node:http";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { Readable } from "node:stream";
+import { expect, onTestFinished, test } from "vitest";
+import { createClient } from "../../src/client/client.ts";
+import { createFailoverTransport } from "../../src/client/failover.ts";
+import { type ClientTarget, createTransport } from "../../src/client/transport.ts";
+import { serve } from "../api/serving.ts";
+
+type Reply = "ok" | "cut" | "silent" | "no_primary" | "refusal";
+type Member = { readonly target: ClientTarget; readonly requests: string[] };
+
+const GONE: ClientTarget = { kind: "socket", socketPath: "/nonexistent/davit.sock" };
+const [READ, WRITE] = [{ method: "GET", path: "/v1/nodes" } as const, { method: "POST", path: "/v1/tokens" } as const];
+
+/** Starts a server that replies as `replyTo` says. `requests` lists all but the health checks. */
+async function startMember(replyTo: (isHealthCheck: boolean, requests: readonly string[]) => Reply): Promise<Member> {
+  const folder = mkdtempSync(join(tmpdir(), "davit-failover-"));
+  const [socketPath, requests] = [join(folder, "s"), [] as string[]];
+  const server = createServer(({ method, url }, response) => {
+    const isHealthCheck = url === "/v1/health";
+    if (!isHealthCheck) requests.push(`${method} ${url}`);
+    send(response, replyTo(isHealthCheck, requests));
+  });
+  await new Promise<void>((resolve) => void server.listen(socketPath, resolve));
+  onTestFinished(() => {
+    server.closeAllConnections();
+    server.close();
+    rmSync(folder, { recursive: true });
+  });
+  return { target: { kind: "socket", socketPath }, requests };
+}
+
+function send(response: ServerResponse, reply: Reply): void {
+  const problem = { code: "unavailable", detail: reply, ...(reply === "no_primary" && { kind: reply }) };
+  if (reply === "cut") response.socket?.destroy();
+  else if (reply === "ok") response.end('"done"');
+  else if (reply !== "silent") response.writeHead(503).end(JSON.stringify(problem));
+}
+
+/** Has a primary until the first request, to which it gives this reply. */
+function startDyingMember(reply: Reply): Promise<Member> {
+  return startMember((isHealthCheck, requests) => (isHealthCheck ? (requests.length === 0 ? "ok" : "cut") : reply));
+}
+
+/**
+ * Returns a transport with a fake clock. The delay before the next address is asked passes only if `isFirstSlow`, so
+ * that the choice does not depend on this machine's speed.
+ */
+function failover(targets: readonly ClientTarget[], isFirstSlow = false) {
+  const waits: string[] = [];
+  let nowMs = 0;
+  const transport = createFailoverTransport(
+    targets.map((target) => createTransport(target, { connectTimeoutMs: 60_000 })),
+    {
+      nowMs: () => nowMs,
+      pause: (delayMs, signal) =>
+        signal === undefined || isFirstSlow ? Promise.resolve(void (nowMs += delayMs)) : new Promise(() => undefined),
+      onWait: (message) => void waits.push(message),
+    },
+  );
+  return { transport, waits };
+}
+
+test("a client with two addresses reads and writes through the second if nothing listens at the first", async () => {
+  const { socketPath } = await serve();
+  const client = createClient([GONE, { kind: "socket", socketPath }]);
+  await client("POST /v1/tokens", { body: { name: "ci", role: "viewer" } });
+  expect(await client("GET /v1/tokens")).toMatchObject([{ name: "ci" }]);
+});
+
+test("a write is not sent to a machine that does not answer the health check", async () => {
+  const [first, second] = [await startMember(() => "silent"), await startMember(() => "ok")];
+  expect(await failover([first.target, second.target], true).transport.json(WRITE)).toBe("done");
+  expect([first.requests, second.requests]).toEqual([[], ["POST /v1/tokens"]]);
+});
+
+test.each([
+  ["a read without an answer", READ, "cut"],
+  ["a write that a member without a primary has refused", WRITE, "no_primary"],
+] as const)("%s is repeated at the other member", async (_name, request, reply) => {
+  const [first, second] = [await startDyingMember(reply), await startMember(() => "ok")];
+  expect(await failover([first.target, second.target]).transport.json(request)).toBe("done");
+  expect([first.requests.length, second.requests.length]).toEqual([1, 1]);
+});
+
+test("a write or a command without an answer is not repeated, and the error says that it may have been carried out", async () => {
+  for (const method of ["json", "upgrade"] as const) {
+    const [first, second] = [await startDyingMember("cut"), await startMember(() => "ok")];
+    const sent = failover([first.target, second.target]).transport[method](method === "json" ? WRITE : READ);
+    await expect(sent).rejects.toMatchObject({ code: "unavailable", hint: expect.stringContaining("may or may not") });
+    expect([first.requests.length, second.requests]).toEqual([1, []]);
+  }
+});
+
+test("an error of the primary is not repeated, and neither is an upload that has begun", async () => {
+  const upload = { ...WRITE, archive: Readable.from([Buffer.from("data")]) };
+  for (const [request, reply] of [[READ, "refusal"] as const, [upload, "no_primary"] as const]) {
+    const [first, second] = [await startDyingMember(reply), await startMember(() => "ok")];
+    await expect(failover([first.target, second.target]).transport.json(request)).rejects.toThrow(reply);
+    expect(second.requests).toEqual([]);
+  }
+});
+
+test("a request waits for a takeover, says so once, and gives up if no primary comes", async () => {
+  const slow = await startMember((_isHealthCheck, requests) => (requests.length < 3 ? "no_primary" : "ok"));
+  const { transport, waits } = failover([GONE, slow.target], true);
+  expect([await transport.json(WRITE), waits]).toEqual(["done", ["waiting up to 15 s for a primary coordinator …"]]);
+  const waiting = await startMember(() => "no_primary");
+  await expect(failover([GONE, waiting.target], true).transport.json(READ)).rejects.toThrow("no_primary");
+});
+
+test("a member without a primary still gets the question about the roles", async () => {
+  const waiting = await startMember((isHealthCheck) => (isHealthCheck ? "no_primary" : "ok"));
+  expect(await failover([GONE, waiting.target], true).transport.json({ ...READ, path: "/v1/standby" })).toBe("done");
+});
+
+test("if no address answers, the error gives the reason for each at once", async () => {
+  const { transport, waits } = failover([GONE, GONE]);
+  const detail = { message: expect.stringContaining("/nonexistent/davit.sock: there is no socket") };
+  await expect(transport.json(READ)).rejects.toMatchObject({ code: "unavailable", details: [detail, detail] });
+  expect(waits).toEqual([]);
+});
