@@ -2,6 +2,7 @@
 // node, so the usual hints about placement and lost nodes would mislead. A volume's pin (`volumePin`) records which
 // nodes have its data and which have outdated copies. Pure.
 
+import { dataNodesOf } from "../core/facts/tied-nodes.ts";
 import { nodeName } from "../core/commands/volumes/volume-deletions.ts";
 import { engineCondition } from "../core/facts/nodes.ts";
 import { templateOf } from "../core/facts/tasks.ts";
@@ -41,14 +42,14 @@ function hintForVolume(world: World, nowMs: number, volume: Volume): string | un
   const { id, name } = volume;
   const blocker = volumeHold(state, volume);
   if (blocker !== undefined) return blocker.hint;
-  const { nodeIds = [], isMissing } = state.volumePin.get(id) ?? {};
+  const pin = state.volumePin.get(id);
   const view = volumeView(state, volume);
   const ageMsOf = (time: string): number => nowMs - Date.parse(time);
-  const hints = nodeIds.map((nodeId) =>
+  const hints = dataNodesOf(pin).map((nodeId) =>
     hintForNode(world, state.node.get(nodeId), name, recoveryAdvice(view, ageMsOf)),
   );
   if (hints.length > 0 && !hints.includes(undefined)) return hints[0];
-  return isMissing === true ? recoveryAdvice(view, ageMsOf, view.nodes[0]) : undefined;
+  return pin?.isMissing === true ? recoveryAdvice(view, ageMsOf, view.nodes[0]) : undefined;
 }
 
 /**
@@ -57,7 +58,7 @@ function hintForVolume(world: World, nowMs: number, volume: Volume): string | un
  */
 function hintForSplitVolumes({ state }: World, volumes: readonly Volume[]): string | undefined {
   const located = volumes.flatMap(({ id, name }) => {
-    const [nodeId, ...otherNodeIds] = state.volumePin.get(id)?.nodeIds ?? [];
+    const [nodeId, ...otherNodeIds] = dataNodesOf(state.volumePin.get(id));
     return nodeId === undefined || otherNodeIds.length > 0 ? [] : [{ name, node: nodeName(state, nodeId) }];
   });
   const [first] = located;

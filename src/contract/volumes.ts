@@ -31,6 +31,11 @@ const volumeSchema = z
     /** Names of the nodes that have its data. */
     nodes: z.array(text),
     /**
+     * Set if a global service has given the volume separate data on several nodes, and other services mount it too: the
+     * names of the nodes with the data of those services.
+     */
+    tiedTo: optional(z.array(text)),
+    /**
      * Names of removed nodes whose hosts still have the volume's data. The volume's services cannot start until such a
      * host rejoins or the data is abandoned. Absent if there are none.
      */

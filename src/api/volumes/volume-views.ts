@@ -28,7 +28,7 @@ const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is
  */
 export function volumeView(state: State, volume: Volume): VolumeView {
   const { id, name, stack, driver, external, index, replica, originalName } = volume;
-  const { nodeIds: ids = [] } = state.volumePin.get(id) ?? {};
+  const { nodeIds: ids = [], tiedNodeIds = [] } = state.volumePin.get(id) ?? {};
   const staleNodeIds = staleDataNodesOf(state, volume);
   const removedNodeIds = ids.filter((nodeId) => !state.node.has(nodeId));
   const removedNodes = removedNodeIds.map((nodeId) => state.removedNode.get(nodeId)?.name ?? nodeId);
@@ -44,6 +44,7 @@ export function volumeView(state: State, volume: Volume): VolumeView {
     ...optionalField("replica", replica?.slot),
     ...optionalField("folder", volume.folder?.path),
     nodes: ids.flatMap((nodeId) => state.node.get(nodeId)?.name ?? []),
+    ...(ids.length > 1 && tiedNodeIds.length > 0 && { tiedTo: tiedNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
     ...(removedNodes.length === 0 ? {} : { removedNodes }),
     ...(staleNodeIds.length === 0 ? {} : { oldOn: staleNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
     ...(originalName === undefined

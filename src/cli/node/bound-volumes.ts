@@ -17,18 +17,24 @@ export async function findBoundVolumes(context: CliContext, { id, name }: NodeVi
   const runningTasks = (await client("GET /v1/nodes/{ref}/tasks", { ref: id })).filter(
     ({ desired }) => desired === "running",
   );
-  const asleepOrStopped = (await client("GET /v1/services")).filter(
-    ({ asleep, stopped }) => asleep === true || stopped === true,
+  const allServices = await client("GET /v1/services");
+  const globalServices = new Set(
+    allServices.filter(({ mode }) => mode.kind === "global").map((service) => service.name),
   );
+  const asleepOrStopped = allServices.filter(({ asleep, stopped }) => asleep === true || stopped === true);
   const scheduled = (await client("GET /v1/jobs")).filter(
     ({ mode, schedule, after }) => mode.kind === "replicated-job" && (schedule !== undefined || after.length > 0),
   );
   const servicesWithoutTasks = new Set([...asleepOrStopped, ...scheduled].map((service) => service.name));
   return (await client("GET /v1/volumes")).flatMap((volume) => {
-    const services = runningTasks.filter((task) => task.volumes.includes(volume.name)).map(({ service }) => service);
-    if (volume.nodes.includes(name))
+    const { nodes, tiedTo } = volume;
+    const services = runningTasks
+      .filter((task) => task.volumes.includes(volume.name))
+      .map(({ service }) => service)
+      .filter((service) => tiedTo === undefined || !globalServices.has(service));
+    if ((tiedTo ?? nodes).includes(name))
       services.push(...(volume.services ?? []).filter((user) => servicesWithoutTasks.has(user)));
-    if (services.length === 0 || volume.nodes.some((other) => other !== name)) return [];
+    if (services.length === 0 || (tiedTo ?? nodes).some((other) => other !== name)) return [];
     return [{ volume, services: [...new Set(services)].sort() }];
   });
 }
@@ -55,7 +61,8 @@ export async function printOtherData(context: CliContext, { name }: NodeView): P
       `${name} has the backups of ${names}, and davit does not move them. Before you retire the host, copy their folders to another place`,
   );
   print(
-    ({ nodes, services = [], replaced }) => services.length === 0 && replaced === undefined && nodes.join() === name,
+    ({ nodes, tiedTo = nodes, services = [], replaced }) =>
+      services.length === 0 && replaced === undefined && tiedTo.join() === name,
     (names) =>
       `${name} has the only data of ${names}, which no service uses. Before you retire the host, save it with davit volume move or davit volume export`,
   );
@@ -68,7 +75,7 @@ export async function printOtherData(context: CliContext, { name }: NodeView): P
 export async function findRemainingData(context: CliContext, { name }: NodeView): Promise<readonly VolumeView[]> {
   const client = await context.client();
   return (await client("GET /v1/volumes")).filter(
-    ({ nodes, services = [] }) => services.length > 0 && nodes.length === 1 && nodes[0] === name,
+    ({ nodes, tiedTo = nodes, services = [] }) => services.length > 0 && tiedTo.join() === name,
   );
 }
 

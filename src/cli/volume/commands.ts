@@ -83,10 +83,17 @@ function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSiz
       transfer,
       lastUsed,
       isMissing,
+      tiedTo,
     }) => {
       const replicaNodes = copy === undefined ? [] : [copy.node];
       const locations = [
-        ...nodes.map((node) => withNote(node, isMissing === true ? "gone" : renderLastUse(lastUsed, node, nowMs))),
+        ...nodes.map((node) =>
+          withNote(
+            node,
+            isMissing === true ? "gone" : renderLastUse(lastUsed, node, nowMs),
+            tiedTo?.includes(node) === true ? "tied" : undefined,
+          ),
+        ),
         ...removedNodes.map((node) => `${node} (removed)`),
         ...replicaNodes.map((node) => `${node} (${renderReplicaAge(copy, nowMs)})`),
         ...staleDataNodes.map((node) => withNote(node, "old copy", renderLastUse(lastUsed, node, nowMs))),
@@ -304,7 +311,7 @@ const volumeForget = buildCommand<{ readonly node?: string }, [string], CliConte
     const before = await client("GET /v1/volumes/{ref}", { ref });
     const deletions = await listIfSupported(client("GET /v1/volume-deletions"));
     const volume = await client("POST /v1/volumes/{ref}/forget", { ref, body: node === undefined ? {} : { node } });
-    const { name, nodes } = volume;
+    const { name } = volume;
     const replacedOn = node === undefined ? volume.transfer?.to : undefined;
     if (before.copy?.at !== undefined && before.copy.node !== (node ?? replacedOn))
       printInfo(
@@ -318,7 +325,8 @@ const volumeForget = buildCommand<{ readonly node?: string }, [string], CliConte
       );
       return void (await waitForTransfer(this, volume, { detach: false }));
     }
-    for (const target of nodes) warnIfNoKnownData(this, before, deletions, target);
+    if (node !== undefined)
+      for (const target of volume.tiedTo ?? volume.nodes) warnIfNoKnownData(this, before, deletions, target);
     printResult(
       this,
       node === undefined

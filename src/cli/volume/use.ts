@@ -27,14 +27,14 @@ export const volumeUse = buildCommand<{ readonly node?: string }, [string], CliC
       if (await waitForTransfer(this, volume, { detach: false })) await printOutcome(this, volume.id);
       return;
     }
-    for (const { id, name, nodes, oldOn: nodesWithOldCopy = [] } of await client("GET /v1/volumes")) {
-      const previousNodes = before.find((other) => other.id === id)?.nodes ?? nodes;
-      if (id !== volume.id && previousNodes.join() === nodes.join()) continue;
+    for (const { id, name, nodes, tiedTo = nodes, oldOn: nodesWithOldCopy = [] } of await client("GET /v1/volumes")) {
+      const previous = before.find((other) => other.id === id);
+      if (id !== volume.id && (previous?.tiedTo ?? previous?.nodes ?? tiedTo).join() === tiedTo.join()) continue;
       const note =
         nodesWithOldCopy.length === 0
           ? ""
           : `; the data on ${nodesWithOldCopy.join(", ")} stays until davit volume prune`;
-      printResult(this, `${name} is used on ${nodes.join()} from now on${note}`);
+      printResult(this, `${name} is used on ${tiedTo.join()} from now on${note}`);
     }
   },
 });

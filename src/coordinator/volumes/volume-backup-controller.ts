@@ -2,6 +2,7 @@
 // safely be interrupted and repeated, so it continues after a coordinator restart. A `readiness` holds either the
 // reason why a run cannot proceed, or the volume, node and repository to use.
 
+import { dataNodesOf } from "../../core/facts/tied-nodes.ts";
 import { backupHooksOf } from "../../core/commands/volumes/backup-hooks.ts";
 import {
   claimRepository,
@@ -157,7 +158,7 @@ export class VolumeBackupController extends Controller {
     const { queue, worldOf } = this.context;
     const { state } = queue;
     for (const volume of state.volume.values()) {
-      const [nodeId] = state.volumePin.get(volume.id)?.nodeIds ?? [];
+      const [nodeId] = dataNodesOf(state.volumePin.get(volume.id));
       if (nodeId === undefined || !isRepositoryCheckDue(state, volume, nowMs)) continue;
       const readiness = repositoryReadiness(worldOf(state), backupOf(state, volume.id), nodeId, "write");
       if (readiness.kind === "proceed" && outdatedNodeOf(state, readiness) === undefined)

@@ -1,8 +1,12 @@
-// Records on which nodes local volumes have been created, so that no later task starts with an empty volume by mistake.
-// Pure.
+// Records on which nodes local volumes have been created and used, so that no later task starts with an empty volume by
+// mistake. Pure.
 
+import { volumeHold } from "../facts/volume-holds.ts";
+import { mountsVolume } from "../commands/volumes/volume-users.ts";
+import { tiesVolumes } from "../facts/tied-nodes.ts";
 import type { NodeId } from "../model/ids.ts";
-import type { Change } from "../model/records.ts";
+import type { Change, Volume } from "../model/records.ts";
+import type { VolumePin } from "../model/volume-pin.ts";
 import type { State } from "../model/world.ts";
 
 /**
@@ -15,8 +19,11 @@ export function recordCreatedVolumes(state: State): readonly Change[] {
   if (state.volumePin.size === 0) return [];
   const startedOn = new Map<string, Set<NodeId>>();
   const runningOn = new Map<string, Set<NodeId>>();
+  const usedGlobally = new Set<string>();
   for (const task of state.task.values()) {
     if (task.nodeId === undefined || task.volumes.length === 0) continue;
+    if (task.onlyNode !== undefined && task.desired === "running")
+      for (const name of task.volumes) usedGlobally.add(name);
     if (state.taskStatus.get(task.id)?.startedAtMs === undefined) continue;
     for (const name of task.volumes) {
       addNode(startedOn, name, task.nodeId);
@@ -26,18 +33,38 @@ export function recordCreatedVolumes(state: State): readonly Change[] {
   const changes: Change[] = [];
   for (const volume of state.volume.values()) {
     const pin = state.volumePin.get(volume.id);
-    const nodes = (pin?.hasReplacedData === true ? runningOn : startedOn).get(volume.name);
-    if (pin === undefined || nodes === undefined) continue;
+    if (pin === undefined) continue;
+    const nodes = (pin.hasReplacedData === true ? runningOn : startedOn).get(volume.name) ?? [];
+    const mayLackTie =
+      pin.tiedNodeIds === undefined &&
+      (usedGlobally.has(volume.name) || (pin.nodeIds.length > 1 && volumeHold(state, volume) === undefined));
     const recordedNodeIds = pin.createdOnNodeIds ?? [];
     const newNodeIds = [...nodes].filter((id) => pin.nodeIds.includes(id) && !recordedNodeIds.includes(id)).sort();
-    if (newNodeIds.length > 0)
-      changes.push({
-        op: "put",
-        kind: "volumePin",
-        record: { ...pin, createdOnNodeIds: [...recordedNodeIds, ...newNodeIds] },
-      });
+    if (newNodeIds.length === 0 && !mayLackTie) continue;
+    const record = {
+      ...pin,
+      ...(newNodeIds.length > 0 && { createdOnNodeIds: [...recordedNodeIds, ...newNodeIds] }),
+      ...(mayLackTie && { tiedNodeIds: findTiedNodes(state, volume, pin) }),
+    };
+    changes.push({ op: "put", kind: "volumePin", record });
   }
   return changes;
+}
+
+/**
+ * Derives `tiedNodeIds` from the tasks, for a pin that lacks it although a global service has used the volume. davit
+ * 0.2.0 wrote such pins. Without a running task, the most recent one counts.
+ */
+function findTiedNodes(state: State, volume: Volume, { nodeIds }: VolumePin): readonly NodeId[] {
+  const services = [...state.service.values()].filter(tiesVolumes);
+  if (nodeIds.length === 1) return services.some((service) => mountsVolume(state, service, volume)) ? nodeIds : [];
+  const tasks = [...state.task.values()]
+    .filter(({ volumes, nodeId }) => volumes.includes(volume.name) && nodeIds.some((id) => id === nodeId))
+    .filter(({ serviceId }) => services.some(({ id }) => id === serviceId))
+    .sort((a, b) => b.createdAtMs - a.createdAtMs);
+  const running = tasks.filter(({ desired }) => desired === "running");
+  const relevant = running.length > 0 ? running : tasks.slice(0, 1);
+  return nodeIds.filter((id) => relevant.some(({ nodeId }) => nodeId === id));
 }
 
 function addNode(nodes: Map<string, Set<NodeId>>, name: string, id: NodeId): void {

@@ -1,6 +1,7 @@
 // Finds the reasons why a volume's backups cannot work, as far as the cluster's state shows them. Deployments, `volume
 // ls` and `davit status` report them before the first scheduled backup fails. Pure.
 
+import { dataNodesOf } from "./tied-nodes.ts";
 import { parseRepository } from "../model/backup-repository.ts";
 import type { Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
@@ -18,7 +19,7 @@ export function backupObstacles(state: State, volume: Volume): readonly string[]
     .filter((name) => name !== undefined && !secretNames.has(name))
     .map((name) => `the secret ${name} does not exist: create it with davit secret create ${name}`);
   const uncopyable = uncopyableReason(volume);
-  const nodeCount = state.volumePin.get(volume.id)?.nodeIds.length ?? 0;
+  const nodeCount = dataNodesOf(state.volumePin.get(volume.id)).length;
   return [
     ...(uncopyable === undefined ? [] : [`davit cannot copy the data, because ${uncopyable}: remove x-davit.backup`]),
     ...repositoryObstacles(state, volume.name, backup),

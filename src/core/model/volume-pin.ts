@@ -13,6 +13,11 @@ export type VolumePin = {
   /** The nodes that the volume is pinned to. May include a removed node whose host still has the data. */
   readonly nodeIds: readonly NodeId[];
   /**
+   * Set once a global service has mounted the volume: those of `nodeIds` that have the data of the other services. There
+   * are several only if these services ran on several nodes under davit 0.2.0.
+   */
+  readonly tiedNodeIds?: readonly NodeId[];
+  /**
    * The nodes on which a task has run with the volume, so the volume must exist there. If it is missing on such a node,
    * tasks fail instead of starting with an empty volume.
    */

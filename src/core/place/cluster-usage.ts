@@ -1,6 +1,7 @@
 // Tracks the allocations on each node: resources, host ports, addresses, volumes and task counts by service. Each plan
 // builds its own `ClusterUsage` from the state and updates it with every placement, so that no node is overcommitted.
 
+import { dataNodesOf } from "../facts/tied-nodes.ts";
 import { failedAttempts, hasTerminated, hasReleasedResources } from "../facts/tasks.ts";
 import type { NodeId, ServiceId, TaskId } from "../model/ids.ts";
 import type { VolumeDeletion } from "../model/host-leftovers.ts";
@@ -49,8 +50,8 @@ export class ClusterUsage {
     for (const node of state.node.values()) this.#usages.set(node.id, emptyUsage(node, state.nodeStatus.get(node.id)));
     for (const volume of state.volume.values()) {
       if (!isPinnedVolume(volume) || volume.perReplica === true) continue;
-      const { nodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
-      this.#pins.set(volume.name, { volume, nodeIds, staleNodeIds });
+      const { nodeIds = [], tiedNodeIds, staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+      this.#pins.set(volume.name, { volume, nodeIds, staleNodeIds, ...(tiedNodeIds && { tiedNodeIds }) });
     }
     for (const task of state.task.values()) if (task.nodeId !== undefined) this.allocate(task, task.nodeId);
     if (hasRoutes) this.#reserveQuarantinedAddresses();
@@ -312,6 +313,22 @@ export class ClusterUsage {
     return names.flatMap((name) => this.#pins.get(name) ?? []);
   }
 
+  /**
+   * Returns the nodes that have the data for a task that is not global. Empty if the volume has no data yet. If the
+   * volume's services have data on several nodes, each task returns to the node of its slot's previous task.
+   */
+  dataNodesFor(
+    pin: PinnedVolume,
+    { serviceId, slot }: Pick<PlacementRequest, "serviceId" | "slot">,
+  ): readonly NodeId[] {
+    const nodeIds = dataNodesOf(pin);
+    if (slot === undefined || (pin.tiedNodeIds?.length ?? 0) < 2) return nodeIds;
+    const previous = this.tasksOf(serviceId, slot)
+      .filter(({ nodeId, volumes }) => volumes.includes(pin.volume.name) && nodeIds.some((id) => id === nodeId))
+      .sort((a, b) => b.createdAtMs - a.createdAtMs)[0];
+    return previous?.nodeId === undefined ? nodeIds : [previous.nodeId];
+  }
+
   /** Returns the pending deletions for these volume names. An earlier volume of the same name may still have data. */
   deletionsOf(names: readonly string[]): readonly VolumeDeletion[] {
     const { volumeDeletion } = this.#state;
@@ -326,10 +343,9 @@ export class ClusterUsage {
     return true;
   }
 
-  /** Records that a volume's data is on this node from now on. */
-  pin(name: string, nodeId: NodeId): void {
-    const pin = this.#pins.get(name);
-    if (pin !== undefined) this.#pins.set(name, { ...pin, nodeIds: [...pin.nodeIds, nodeId] });
+  /** Records where a volume's data is from now on. */
+  pin(pin: PinnedVolume): void {
+    this.#pins.set(pin.volume.name, pin);
   }
 }
 

@@ -100,7 +100,7 @@ function checkEngine({ world }: SchedulingContext, { node }: NodeUsage): FilterF
  * each node.
  */
 function checkVolumes(
-  { world, request, pins, deletions, volumeLocks }: SchedulingContext,
+  { world, cluster, request, pins, deletions, volumeLocks }: SchedulingContext,
   { node }: NodeUsage,
 ): FilterFailure | undefined {
   const lockedVolume = volumeLocks.find(({ nodeIds }) => nodeIds.includes(node.id));
@@ -115,7 +115,9 @@ function checkVolumes(
       `have old data of volume ${deletion.id} to delete`,
     );
   if (request.mode.kind === "global" || request.mode.kind === "global-job") return undefined;
-  for (const { volume, nodeIds, staleNodeIds } of pins) {
+  for (const pin of pins) {
+    const { volume, staleNodeIds } = pin;
+    const nodeIds = cluster.dataNodesFor(pin, request);
     if (volumeHold(world.state, volume) !== undefined)
       return failure(`waits for data of volume ${volume.name}`, `wait for data of volume ${volume.name}`);
     if (nodeIds.length === 0 && staleNodeIds.includes(node.id))

@@ -63,6 +63,7 @@ export type NodeUsage = {
 export type PinnedVolume = {
   readonly volume: Volume;
   readonly nodeIds: readonly NodeId[];
+  readonly tiedNodeIds?: readonly NodeId[];
   readonly staleNodeIds: readonly NodeId[];
 };
 

@@ -249,13 +249,16 @@ function summarise(failures: readonly FilterFailure[], fixedNodeName: string | u
 export function unavailableVolumeReason(
   world: World,
   cluster: ClusterUsage,
-  { template, mode, slot }: Pick<PlacementRequest, "template" | "mode" | "slot">,
+  request: Pick<PlacementRequest, "serviceId" | "template" | "mode" | "slot">,
 ): string | undefined {
+  const { template, mode, slot } = request;
   if (mode.kind === "global" || mode.kind === "global-job") return undefined;
   const names = volumeNames(template, slot);
   const lockedVolume = lockedVolumes(world.state).find(({ volume }) => names.includes(volume));
   if (lockedVolume !== undefined) return lockedVolume.reason;
-  for (const { volume, nodeIds } of cluster.pinsOf(names)) {
+  for (const pin of cluster.pinsOf(names)) {
+    const { volume } = pin;
+    const nodeIds = cluster.dataNodesFor(pin, request);
     const hold = volumeHold(world.state, volume);
     if (hold !== undefined) return `volume ${volume.name}: ${hold.reason}`;
     if (nodeIds.length === 0) continue;

@@ -421,7 +421,7 @@ export class ClusterView {
   /**
    * Returns the reason why a task has to wait for its pinned volumes, for example because their nodes are unavailable.
    */
-  unavailableDataReason(owner: Pick<PlacementRequest, "template" | "mode" | "slot">): string | undefined {
+  unavailableDataReason(owner: Pick<PlacementRequest, "serviceId" | "template" | "mode" | "slot">): string | undefined {
     return unavailableVolumeReason(this.#world, this.usage, owner);
   }
 

@@ -1,6 +1,7 @@
 // Collects the steps of one plan, with helpers to create a task, place a waiting task and stop a task gracefully. Each
 // helper updates the ClusterView immediately, so that the next decision sees the new allocations.
 
+import { pinAfterPlacement } from "../facts/tied-nodes.ts";
 import { hasTerminated, isOnlyPrepared } from "../facts/tasks.ts";
 import type { IdSource, NodeId, TaskId } from "../model/ids.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
@@ -268,11 +269,12 @@ export class PlanBuilder {
   #allocate(service: Service, task: Task, nodeId: NodeId): void {
     const { usage } = this.view;
     usage.allocate(task, nodeId);
-    const isGlobal = service.mode.kind === "global" || service.mode.kind === "global-job";
-    for (const { volume, nodeIds } of usage.pinsOf(task.volumes)) {
-      if (nodeIds.includes(nodeId) || (!isGlobal && nodeIds.length > 0)) continue;
-      this.steps.push({ kind: "pin", volumeId: volume.id, nodeId });
-      usage.pin(volume.name, nodeId);
+    for (const pin of usage.pinsOf(task.volumes)) {
+      const next = pinAfterPlacement(pin, service, nodeId);
+      if (next === pin) continue;
+      const { volume, tiedNodeIds } = next;
+      this.steps.push({ kind: "pin", volumeId: volume.id, nodeId, ...(tiedNodeIds && { tiedNodeIds }) });
+      usage.pin(next);
     }
   }
 }

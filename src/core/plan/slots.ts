@@ -120,7 +120,7 @@ function waitsForLostNode(builder: PlanBuilder, { service, version }: ServiceSna
   if (record.onlyNode !== undefined || template?.onLeaseLost === "stop") return true;
   if (template === undefined) return false;
   const reason =
-    builder.view.unavailableDataReason({ template, mode: service.mode, slot: record.slot }) ??
+    builder.view.unavailableDataReason({ serviceId: service.id, template, mode: service.mode, slot: record.slot }) ??
     (task.isStranded
       ? engineWaitReason(builder.view, version.spec.replaceAfterMs, task)
       : failoverDelayReason(builder.view, version.spec.replaceAfterMs, record.nodeId));

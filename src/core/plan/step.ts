@@ -43,8 +43,13 @@ export type Step =
     }
   /** Sets a task's wait reason. An empty reason means that it no longer waits. */
   | ({ readonly kind: "wait"; readonly taskId: TaskId } & Wait)
-  /** Pins a local volume to this node. */
-  | { readonly kind: "pin"; readonly volumeId: VolumeId; readonly nodeId: NodeId }
+  /** Pins a local volume to this node. `tiedNodeIds` is the new value of that field of the pin. */
+  | {
+      readonly kind: "pin";
+      readonly volumeId: VolumeId;
+      readonly nodeId: NodeId;
+      readonly tiedNodeIds?: readonly NodeId[];
+    }
   /** First phase of a stop: removes the task from the routes. */
   | {
       readonly kind: "deregister";
@@ -137,7 +142,9 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
       return editTask(state, step.taskId, taskEditOf(step));
     case "pin": {
       const pin = state.volumePin.get(step.volumeId) ?? { id: step.volumeId, nodeIds: [] };
-      return [{ op: "put", kind: "volumePin", record: { ...pin, nodeIds: [...pin.nodeIds, step.nodeId] } }];
+      const { nodeId, tiedNodeIds } = step;
+      const record = { ...pin, nodeIds: [...new Set([...pin.nodeIds, nodeId])], ...(tiedNodeIds && { tiedNodeIds }) };
+      return [{ op: "put", kind: "volumePin", record }];
     }
     case "removeTask":
       return removeTask(step.taskId, step.isImmediate, state);

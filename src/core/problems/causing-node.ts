@@ -1,6 +1,7 @@
 // Finds the node whose failure causes a problem of a service, job or volume. With it, the many problems that follow
 // from one lost node can be shown as one incident. Pure.
 
+import { dataNodesOf } from "../facts/tied-nodes.ts";
 import type { FailureCause } from "../../contract/services.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import { currentVersion } from "../commands/versions.ts";
@@ -49,7 +50,7 @@ function candidatesOf(world: World, service: Service, cause: FailureCause, task:
 /** Returns the nodes that have the service's data. If all nodes that meet its constraints are down, adds those too. */
 function requiredNodesOf(world: World, service: Service, task: Task | undefined): Candidates {
   const { state } = world;
-  const dataNodeIds = volumesOf(world, service, task).flatMap(({ id }) => state.volumePin.get(id)?.nodeIds ?? []);
+  const dataNodeIds = volumesOf(world, service, task).flatMap(({ id }) => dataNodesOf(state.volumePin.get(id)));
   const eligibleNodeIds = eligibleNodesOf(world, service).map(({ id }) => id);
   return [...dataNodeIds, ...(eligibleNodeIds.every((nodeId) => isDown(world, nodeId)) ? eligibleNodeIds : [])];
 }
@@ -66,7 +67,7 @@ export function misplacedVolumeOf(
   if (service.mode.kind === "global" || service.mode.kind === "global-job") return undefined;
   const eligibleNodes = eligibleNodesOf(world, service);
   for (const volume of volumesOf(world, service, task)) {
-    const nodes = (world.state.volumePin.get(volume.id)?.nodeIds ?? []).flatMap((id) => world.state.node.get(id) ?? []);
+    const nodes = dataNodesOf(world.state.volumePin.get(volume.id)).flatMap((id) => world.state.node.get(id) ?? []);
     const [node] = nodes;
     if (node !== undefined && !nodes.some((candidate) => eligibleNodes.includes(candidate))) return { volume, node };
   }
@@ -104,7 +105,7 @@ function causeOfVolume(world: World, { kind, subject }: ClusterProblem): NodeId 
   const { state } = world;
   const volume = state.volume.get(subject.id);
   if (volume === undefined) return undefined;
-  const dataNodeIds = state.volumePin.get(volume.id)?.nodeIds ?? [];
+  const dataNodeIds = dataNodesOf(state.volumePin.get(volume.id));
   const replicaNodeId = volumeReplicaOf(state, volume.id)?.nodeId;
   const transfer = transferOf(state, volume.id);
   const candidatesByKind: Partial<Record<ClusterProblem["kind"], Candidates>> = {

@@ -1,6 +1,7 @@
 // Derives the location of volume data from the running tasks after a restore, because a volume may have been created or
 // moved since the backup. No task may start on stale data. Also adopts networks that are missing from the backup. Pure.
 
+import { tiedNodesOf } from "../facts/tied-nodes.ts";
 import { ChangeSet } from "../commands/change-set.ts";
 import { putPin } from "../commands/volumes/node-data.ts";
 import { stopTasksOnNodes } from "../commands/volumes/volumes.ts";
@@ -81,8 +82,11 @@ function newVolume(draft: AdoptionDraft, service: Service, assignment: VolumeAss
 function pinVolume(draft: AdoptionDraft, volume: Volume, nodesInUse: ReadonlySet<NodeId>, isPerNode: boolean): void {
   const existing = draft.state.volumePin.get(volume.id);
   const previousNodeIds = existing?.nodeIds ?? [];
-  if ([...nodesInUse].every((id) => previousNodeIds.includes(id))) return;
-  const staleNodeIds = isPerNode ? [] : previousNodeIds.filter((id) => !nodesInUse.has(id));
+  const expectedNodeIds = isPerNode ? previousNodeIds : (existing?.tiedNodeIds ?? previousNodeIds);
+  if ([...nodesInUse].every((id) => expectedNodeIds.includes(id))) return;
+  const keepsOtherNodes = isPerNode || existing?.tiedNodeIds !== undefined;
+  const tiedNodeIds = isPerNode ? tiedNodesOf(existing ?? { nodeIds: [] }) : [...nodesInUse];
+  const staleNodeIds = keepsOtherNodes ? [] : previousNodeIds.filter((id) => !nodesInUse.has(id));
   const nodeIds = [
     ...previousNodeIds.filter((id) => !staleNodeIds.includes(id)),
     ...[...nodesInUse].filter((id) => !previousNodeIds.includes(id)),
@@ -93,10 +97,12 @@ function pinVolume(draft: AdoptionDraft, volume: Volume, nodesInUse: ReadonlySet
   const allStaleNodeIds = [...new Set([...(existing?.staleNodeIds ?? []), ...staleNodeIds])].filter(
     (id) => !nodeIds.includes(id),
   );
-  draft.apply(putPin({ ...existing, id: volume.id, nodeIds, createdOnNodeIds, staleNodeIds: allStaleNodeIds }));
+  const tie = keepsOtherNodes && (previousNodeIds.length < 2 || existing?.tiedNodeIds !== undefined) && { tiedNodeIds };
+  draft.apply(putPin({ ...existing, id: volume.id, nodeIds, ...tie, createdOnNodeIds, staleNodeIds: allStaleNodeIds }));
   // A node that has not answered would otherwise start its task from the backup again, on the stale data.
   const stops = new ChangeSet();
-  stopTasksOnNodes(draft.state, stops, volume, (id) => staleNodeIds.includes(id), draft.context.nowMs);
+  const isLeft = (id: NodeId): boolean => !isPerNode && expectedNodeIds.includes(id) && !nodesInUse.has(id);
+  stopTasksOnNodes(draft.state, stops, volume, isLeft, draft.context.nowMs);
   draft.apply(...stops.finish(undefined).changes);
 }
 

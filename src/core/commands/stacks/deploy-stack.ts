@@ -23,7 +23,7 @@ import { checkRequestedSize } from "../limits.ts";
 import { resolvingMissing } from "../restore.ts";
 import { createAddressAllocator } from "../service-address.ts";
 import { assignPublishedPorts } from "../published-ports.ts";
-import { checkGlobalVolumes } from "../checks/check-global-volumes.ts";
+import { globalVolumeWarnings } from "../checks/check-global-volumes.ts";
 import type { IncomingSecret } from "../checks/check-secrets.ts";
 import { deploySecrets, resolveSecrets, storeSecret } from "./stack-secrets.ts";
 import type { DeployContext } from "./deployment.ts";
@@ -49,7 +49,7 @@ export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret
     checkRoutes(state, spec);
     const deploy = beginDeployment(state, context, spec, spec.services, servicesToRestart);
     deploy.warnings.push(...deployWarnings(state, spec));
-    deploy.warnings.push(...checkSharedVolumes(state, spec, spec.services));
+    deploy.warnings.push(...sharedVolumeWarnings(state, spec, spec.services));
     deploy.warnings.push(...standbyWarnings(spec.services, context));
     deploySecrets(deploy, spec.services, secrets);
     for (const network of spec.networks) deployNetwork(deploy, network);
@@ -81,7 +81,7 @@ export function deployPartOfStack(desired: StackSpec, secrets: readonly Incoming
     checkPartOfStack(spec, otherServices, specsOutside(state, spec.name), context);
     checkRoutes(state, spec);
     const deploy = beginDeployment(state, context, spec, allServices, new Set());
-    deploy.warnings.push(...serviceWarnings(state, spec.services), ...checkSharedVolumes(state, spec, allServices));
+    deploy.warnings.push(...serviceWarnings(state, spec.services), ...sharedVolumeWarnings(state, spec, allServices));
     deploy.warnings.push(...standbyWarnings(spec.services, context));
     deploy.steps.push(...secrets.map((secret) => storeSecret(state, secret, spec.name, context, deploy.changeSet)));
     for (const network of spec.networks) deployNetwork(deploy, network);
@@ -133,9 +133,9 @@ export function prepareOneOff(desired: StackSpec, secrets: readonly IncomingSecr
   };
 }
 
-function checkSharedVolumes(state: State, spec: StackSpec, stackServices: readonly ServiceSpec[]): readonly string[] {
+function sharedVolumeWarnings(state: State, spec: StackSpec, stackServices: readonly ServiceSpec[]): readonly string[] {
   const services = [...stackServices, ...specsOutside(state, spec.name)];
-  return spec.services.flatMap((service) => checkGlobalVolumes(state, service, services, spec.volumes));
+  return spec.services.flatMap((service) => globalVolumeWarnings(state, service, services, spec.volumes));
 }
 
 function checkRoutes(state: State, { name, services }: StackSpec): void {

@@ -2,6 +2,7 @@
 // proceed now. A run and the schedule's next time are saved in one transaction. If several scheduled times were missed,
 // only one run is started. Pure.
 
+import { dataNodesOf } from "../../facts/tied-nodes.ts";
 import { hasOnlyOtherCopy } from "../../facts/volume-replicas.ts";
 import { withoutExpiredFailure } from "../../facts/volume-backups.ts";
 import { transferOf, uncopyableReason } from "../../facts/volume-transfers.ts";
@@ -155,7 +156,8 @@ export function backupReadiness(world: World, record: VolumeBackup, run: BackupR
   if (volume === undefined) return fail("the volume was removed");
   const uncopyable = uncopyableReason(volume);
   if (uncopyable !== undefined) return fail(`davit cannot copy the data: ${uncopyable}`);
-  const { nodeIds = [], isMissing } = state.volumePin.get(record.id) ?? {};
+  const pin = state.volumePin.get(record.id);
+  const nodeIds = dataNodesOf(pin);
   if (run.replacedNodeId !== undefined && !nodeIds.some((id) => id === run.replacedNodeId || id === run.nodeId))
     return fail("the volume has changed to another node since the restore was requested");
   // A move or a promotion can supersede the data on the run's node while the run waits.
@@ -170,7 +172,7 @@ export function backupReadiness(world: World, record: VolumeBackup, run: BackupR
   if (hold !== undefined && run.kind === "backup") return { kind: "wait", reason: hold.reason };
   if (transferOf(state, record.id) !== undefined)
     return { kind: "wait", reason: "a transfer of its data is in progress" };
-  if (run.kind === "backup" && isMissing === true)
+  if (run.kind === "backup" && pin?.isMissing === true)
     return fail("its data is gone from its node: davit status shows how to get it back");
   if (run.kind === "backup") return repositoryReadiness(world, record, nodeId, "write");
   const readiness =

@@ -2,6 +2,7 @@
 // the record of a removed node is kept while a volume has data there, and the host is recognised when it rejoins. A
 // volume's "pin" is the record of which nodes hold its data. Pure.
 
+import { dataNodesOf } from "../../facts/tied-nodes.ts";
 import { type Lineage, nextLineage } from "../../model/data-history.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { CLEANUP_TIMEOUT_MS, type RemovedNode } from "../../model/host-leftovers.ts";
@@ -34,12 +35,9 @@ export function volumesOnlyOn(state: State, id: NodeId): readonly Volume[] {
  * created there. That is not required of external volumes, or of volumes that were moved or reassigned to the node
  * (`hasReplacedData`), because their data may already have been there.
  */
-function isOnlyOn(
-  state: State,
-  volume: Volume,
-  { nodeIds, createdOnNodeIds = [], hasReplacedData }: VolumePin,
-  id: NodeId,
-): boolean {
+function isOnlyOn(state: State, volume: Volume, pin: VolumePin, id: NodeId): boolean {
+  const { createdOnNodeIds = [], hasReplacedData } = pin;
+  const nodeIds = dataNodesOf(pin);
   if (!nodeIds.includes(id) || !(createdOnNodeIds.includes(id) || volume.external || hasReplacedData === true))
     return false;
   return !nodeIds.some((other) => other !== id && state.node.has(other));
@@ -83,6 +81,7 @@ function removeNodeFromPin(
     putPin({
       ...pin,
       nodeIds: pin.nodeIds.filter((other) => other !== id),
+      ...(pin.tiedNodeIds && { tiedNodeIds: pin.tiedNodeIds.filter((other) => other !== id) }),
       createdOnNodeIds: (pin.createdOnNodeIds ?? []).filter((other) => other !== id),
       staleNodeIds,
       ...(volume !== undefined && isOnlyOn(state, volume, pin, id) && { isForgotten: true }),
@@ -132,6 +131,34 @@ export function repin(
     hasReplacedData: true,
     lineage: nextLineage(generation, lineage, ...reported, ...(conflict?.lineages ?? [])),
     ...(staleUsedAtMs === undefined ? {} : { staleUsedAtMs }),
+  };
+}
+
+/**
+ * Ties the services of a volume that a global service also mounts to the node `to`, or lets them choose one anew. The
+ * data on the other nodes does not become stale, because the global service goes on using it. `exists` says whether `to`
+ * is known to have data.
+ */
+export function retie(
+  state: State,
+  pin: VolumePin,
+  {
+    to,
+    generation,
+    exists,
+  }: { readonly to: NodeId | undefined; readonly generation: string; readonly exists: boolean },
+): VolumePin {
+  const { createdOnNodeIds = [], staleNodeIds = [], isMissing: _isMissing, ...rest } = pin;
+  const tiedNodeIds = to === undefined ? [] : [to];
+  const nodeIds = [...new Set([...pin.nodeIds, ...tiedNodeIds])].filter((id) => state.node.has(id));
+  return {
+    ...rest,
+    nodeIds,
+    tiedNodeIds,
+    createdOnNodeIds: nodeIds.filter((id) => (id === to ? exists : createdOnNodeIds.includes(id))),
+    staleNodeIds: [...staleNodeIds, ...pin.nodeIds.filter((id) => !state.node.has(id))].filter((id) => id !== to),
+    hasReplacedData: true,
+    lineage: nextLineage(generation, pin.lineage),
   };
 }
 
@@ -225,6 +252,7 @@ export function recoverData(
         putPin({
           ...pin,
           nodeIds: withNewId(pin.nodeIds),
+          ...(pin.tiedNodeIds && { tiedNodeIds: withNewId(pin.tiedNodeIds) }),
           createdOnNodeIds: withNewId(pin.createdOnNodeIds),
           staleNodeIds: withNewId(pin.staleNodeIds),
         }),

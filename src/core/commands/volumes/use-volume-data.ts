@@ -1,6 +1,7 @@
 // Defines the command that switches a volume back to stale data: an old copy on another node, or data that an import or
 // a restore replaced. The data that was in use is kept as stale data, so the command can be undone. Pure.
 
+import { dataNodesOf } from "../../facts/tied-nodes.ts";
 import { volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { volumeHold } from "../../facts/volume-holds.ts";
 import { transferInProgressError, transferOf } from "../../facts/volume-transfers.ts";
@@ -16,7 +17,7 @@ import { findByNameOrId } from "../resolve.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { cancelDeletionOn, checkNoPendingDeletion } from "./volume-deletions.ts";
 import { volumesToSwitch } from "./volume-transfers.ts";
-import { isMountedGlobally } from "./volume-users.ts";
+import { isMountedOnlyGlobally } from "./volume-users.ts";
 import { switchData } from "./volumes.ts";
 
 export type UseInput = {
@@ -84,7 +85,7 @@ export function useVolumeData(input: UseInput): Command<Volume> {
 }
 
 function checkServicesFit(world: World, nowMs: number, volumes: readonly Volume[], node: Node, prefix: string): void {
-  const isMoving = volumes.some(({ id }) => world.state.volumePin.get(id)?.nodeIds.includes(node.id) !== true);
+  const isMoving = volumes.some(({ id }) => !dataNodesOf(world.state.volumePin.get(id)).includes(node.id));
   const reason = isMoving
     ? targetNodeProblem(
         world,
@@ -105,7 +106,7 @@ function useOldCopy(
   { volume, volumes, node }: { readonly volume: Volume; readonly volumes: readonly Volume[]; readonly node: Node },
   prefix: string,
 ): CommandOutcome<Volume> {
-  if (isMountedGlobally(state, volume))
+  if (isMountedOnlyGlobally(state, volume))
     throw new DavitError("conflict", `${prefix}: a global service has separate data on each node`, {
       hint: "to delete its old copies, run davit volume prune",
     });
@@ -142,7 +143,7 @@ function useReplacedData(
   if (hold !== undefined) throw new DavitError("conflict", `${prefix}: ${hold.reason}`, { hint: hold.hint });
   checkNoPendingDeletion(state, volume.name, node.id, prefix);
   const { id, name } = volume;
-  const [replacedNodeId] = state.volumePin.get(id)?.nodeIds ?? [];
+  const [replacedNodeId] = dataNodesOf(state.volumePin.get(id));
   const changeSet = new ChangeSet();
   changeSet.change({
     op: "put",

@@ -1,6 +1,7 @@
 // Defines the commands that request a volume backup, verification or restore, and the updates that record each run's
 // result. A run is a stored record, so it survives a coordinator restart. `VolumeBackupController` executes it. Pure.
 
+import { dataNodesOf } from "../../facts/tied-nodes.ts";
 import { DAMAGE_ADVICE, failedSpanOf, isRepositoryDamage, PREVIOUS_DATA_WARNING } from "../../facts/volume-backups.ts";
 import { checkDeletesOnlyCurrentData, hasOnlyOtherCopy } from "../../facts/volume-replicas.ts";
 import { transferOf } from "../../facts/volume-transfers.ts";
@@ -151,7 +152,7 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
         hint: `if a repository has some, name it: davit volume restore ${volume.name} --from PLACE`,
       });
     const node = nodeRef === undefined ? undefined : findByNameOrId("node", state.node.values(), nodeRef).id;
-    const [primaryNodeId = "", ...otherNodeIds] = state.volumePin.get(volume.id)?.nodeIds ?? [];
+    const [primaryNodeId = "", ...otherNodeIds] = dataNodesOf(state.volumePin.get(volume.id));
     if (node === undefined && otherNodeIds.length === 0 && primaryNodeId !== "" && !input.isConnected(primaryNodeId))
       throw new DavitError(
         "unavailable",
@@ -189,8 +190,8 @@ function abandonOtherData(
   { isConnected }: Pick<RestoreInput, "isConnected">,
   context: CommandContext,
 ): Pick<CommandOutcome<unknown>, "changes" | "events"> & { readonly state: State } {
-  const { nodeIds = [] } = state.volumePin.get(id) ?? {};
-  if (nodeIds.every((nodeId) => nodeId === node)) return { state, changes: [], events: [] };
+  if (dataNodesOf(state.volumePin.get(id)).every((nodeId) => nodeId === node))
+    return { state, changes: [], events: [] };
   const { changes, events } = forgetData({ ref: id, node, isConnected })(state, context);
   const next = copyState(state);
   applyChanges(next, changes);

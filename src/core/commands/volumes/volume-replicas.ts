@@ -38,8 +38,12 @@ export function planVolumeReplicas(world: World, nowMs: number): readonly Change
       changes.push(...setNoReplicaReason(state, [pin.id], undefined));
   const plannedIds = new Set<string>();
   for (const volume of replicatedVolumes.sort((a, b) => (a.name < b.name ? -1 : 1))) {
-    const { nodeIds = [], createdOnNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+    const { nodeIds = [], tiedNodeIds, createdOnNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
     const [primaryNodeId] = nodeIds;
+    if (nodeIds.length > 1 && tiedNodeIds !== undefined)
+      changes.push(
+        ...setNoReplicaReason(state, [volume.id], "a global service has given it separate data on each node"),
+      );
     // Leave the replica unchanged unless the volume has been created on exactly one existing node.
     if (
       plannedIds.has(volume.id) ||

@@ -3,6 +3,7 @@
 // `isLocked` keeps the volumes' services stopped. `VolumeTransferController` copies the data. A volume's pin is the
 // record of which nodes hold its data. Pure.
 
+import { dataNodesOf, isGlobalService } from "../../facts/tied-nodes.ts";
 import { checkNotOnHold } from "../../facts/volume-holds.ts";
 import { OLD_COPY_REASON, staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { canMountTogether } from "../../facts/per-replica-volumes.ts";
@@ -25,7 +26,7 @@ import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../protocol/agent-feat
 import { bestNodeFor, targetNodeProblem } from "../../place/volume-move.ts";
 import { type Command, type CommandOutcome, unchanged } from "../command.ts";
 import { recordReplacedData } from "./replaced-data.ts";
-import { isMountedGlobally, mountsVolume } from "./volume-users.ts";
+import { isMountedGlobally, isMountedOnlyGlobally, isSharedWithGlobalService, mountsVolume } from "./volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
 import { backupChangesAfter } from "./backup-ownership.ts";
 import { putPin, repin } from "./node-data.ts";
@@ -59,6 +60,7 @@ export function moveVolume({ ref, node, unsuitableNodes, worldOf }: MoveInput): 
     const from = dataNodeOf(state, volume, prefix);
     const world = worldOf(state);
     const volumes = volumeGroupOf(state, volume, from.id);
+    if (existing === undefined) for (const item of volumes) checkOnOneNode(state, item, from, prefix);
     const to =
       node === undefined
         ? chooseTargetNode(world, nowMs, volumes, from, prefix, unsuitableNodes)
@@ -140,6 +142,17 @@ function chooseTargetNode(
   );
 }
 
+/** A move would replace the separate data that a global service has on the target node. */
+function checkOnOneNode(state: State, volume: Volume, from: Node, prefix: string): void {
+  const { name } = volume;
+  const nodeCount = state.volumePin.get(volume.id)?.nodeIds.length ?? 0;
+  if (nodeCount < 2) return;
+  const command = `run davit volume use ${name} --node ${from.name}, which turns the data on the other nodes into old copies`;
+  throw new DavitError("conflict", `${prefix}: ${name} has separate data on each of ${nodeCount} nodes`, {
+    hint: `first ${isMountedGlobally(state, volume) ? "remove the global service's mount, and " : ""}${command}`,
+  });
+}
+
 function checkMovable(state: State, volume: Volume, prefix: string): void {
   checkNotOnHold(state, volume, prefix);
   if (state.volumePin.get(volume.id)?.isMissing === true)
@@ -150,7 +163,7 @@ function checkMovable(state: State, volume: Volume, prefix: string): void {
 
 /** Returns the node that has the volume's data. Throws `conflict` unless there is exactly one. */
 function dataNodeOf(state: State, volume: Volume, prefix: string): Node {
-  const { nodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+  const nodeIds = dataNodesOf(state.volumePin.get(volume.id));
   const [id, ...otherNodeIds] = nodeIds;
   if (otherNodeIds.length > 0)
     throw new DavitError("conflict", `${prefix}: it has separate data on each of ${nodeIds.length} nodes`, {
@@ -170,12 +183,16 @@ function dataNodeOf(state: State, volume: Volume, prefix: string): Node {
 export function volumeGroupOf(state: State, volume: Volume, from: NodeId, staleOn?: NodeId): readonly Volume[] {
   const group = new Set([volume]);
   const volumesOnNode = [...state.volume.values()].filter(({ id }) => {
-    const { nodeIds = [], staleNodeIds = [], conflict } = state.volumePin.get(id) ?? {};
-    const otherCopies = conflict === undefined ? staleNodeIds : [...nodeIds, ...staleNodeIds];
+    const pin = state.volumePin.get(id);
+    const { staleNodeIds = [], tiedNodeIds, conflict } = pin ?? {};
+    const nodeIds = dataNodesOf(pin);
+    const otherCopies = [...((conflict ?? tiedNodeIds) === undefined ? [] : (pin?.nodeIds ?? [])), ...staleNodeIds];
     const hasData = nodeIds.length === 1 || conflict !== undefined;
     return nodeIds.includes(from) || (hasData && otherCopies.some((nodeId) => nodeId === staleOn));
   });
-  const services = [...state.service.values()];
+  const services = [...state.service.values()].filter(
+    (service) => !isGlobalService(service) || isMountedOnlyGlobally(state, volume),
+  );
   // The loop also visits the volumes that it adds to the set.
   for (const member of group)
     for (const service of services.filter((candidate) => mountsVolume(state, candidate, member)))
@@ -189,11 +206,12 @@ export function volumeGroupOf(state: State, volume: Volume, from: NodeId, staleO
  * whose current data is already there. A restore of one of them may have left them on different nodes.
  */
 export function volumesToSwitch(state: State, volume: Volume, to: NodeId): readonly Volume[] {
-  if (isMountedGlobally(state, volume)) return [];
-  const [from = to] = state.volumePin.get(volume.id)?.nodeIds.filter((id) => id !== to) ?? [];
-  return volumeGroupOf(state, volume, from, to).filter(({ id }) => {
-    const { nodeIds = [], conflict } = state.volumePin.get(id) ?? {};
-    return conflict !== undefined || nodeIds.length !== 1 || nodeIds[0] !== to;
+  if (isMountedOnlyGlobally(state, volume)) return [];
+  const [from = to] = dataNodesOf(state.volumePin.get(volume.id)).filter((id) => id !== to);
+  return volumeGroupOf(state, volume, from, to).filter((member) => {
+    const pin = state.volumePin.get(member.id);
+    const nodeIds = (isSharedWithGlobalService(state, member) ? pin?.tiedNodeIds : undefined) ?? pin?.nodeIds ?? [];
+    return pin?.conflict !== undefined || nodeIds.length !== 1 || nodeIds[0] !== to;
   });
 }
 

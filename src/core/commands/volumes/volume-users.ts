@@ -1,5 +1,6 @@
 // Finds the services that mount a volume. Pure.
 
+import { isGlobalService, tiesVolumes } from "../../facts/tied-nodes.ts";
 import type { Service, Volume } from "../../model/records.ts";
 import { declaredName } from "../../facts/per-replica-volumes.ts";
 import type { State } from "../../model/world.ts";
@@ -18,8 +19,20 @@ export function mountsVolume(state: State, service: Service, volume: Volume): bo
 /** Whether a global service mounts the volume, so that each node has separate data. */
 export function isMountedGlobally(state: State, volume: Volume): boolean {
   return [...state.service.values()].some(
-    (service) => service.mode.kind.startsWith("global") && mountsVolume(state, service, volume),
+    (service) => isGlobalService(service) && mountsVolume(state, service, volume),
   );
+}
+
+/** Whether a global service mounts the volume, and also a service that is tied to one node's data. */
+export function isSharedWithGlobalService(state: State, volume: Volume): boolean {
+  return (
+    isMountedGlobally(state, volume) &&
+    [...state.service.values()].some((service) => tiesVolumes(service) && mountsVolume(state, service, volume))
+  );
+}
+
+export function isMountedOnlyGlobally(state: State, volume: Volume): boolean {
+  return isMountedGlobally(state, volume) && !isSharedWithGlobalService(state, volume);
 }
 
 /** Returns the stacks with a service that mounts the volume. Undefined represents services without a stack. */

@@ -1,6 +1,7 @@
 // Defines the commands that remove a volume, delete its stale data, or abandon its data so that its services can start
 // elsewhere. davit never deletes data on nodes unless a user requests it. Pure.
 
+import { dataNodesOf, tiedNodesOf } from "../../facts/tied-nodes.ts";
 import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
 import { hasReleasedResources, taskName } from "../../facts/tasks.ts";
 import { clusterOf } from "../../facts/nodes.ts";
@@ -15,11 +16,11 @@ import { isPinnedVolume } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { stepToChanges } from "../../plan/step.ts";
 import { type Command, unchanged } from "../command.ts";
-import { mountsVolume } from "./volume-users.ts";
+import { isSharedWithGlobalService, mountsVolume } from "./volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
 import { clearBackupRefusal, disownRepositories } from "./backup-ownership.ts";
 import { recordKeptVolumes } from "./kept-volumes.ts";
-import { putPin, repin } from "./node-data.ts";
+import { putPin, repin, retie } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
 import { cancelDeletionOn, planDeletionOn, planDataDeletion } from "./volume-deletions.ts";
@@ -205,6 +206,15 @@ export function forgetData({ ref, node: nodeRef, isConnected, companions = [] }:
     // (`awaitedNodes`), or an unknown host may have the data and the user has named no node.
     const needsNode = node === undefined && unknownHostsWithData(state, volume).length > 0;
     if (clusterOf(state).awaitedNodes !== undefined || needsNode) checkNotOnHold(state, volume, prefix);
+    const isShared = isSharedWithGlobalService(state, volume);
+    if (isShared && node === undefined && tiedNodesOf(pin).some(isConnected))
+      throw new DavitError(
+        "conflict",
+        `${prefix}: a global service keeps it in use, so the services could get it again`,
+        {
+          hint: `name their new node: davit volume forget ${volume.name} --node NODE`,
+        },
+      );
     const cancellations =
       node === undefined
         ? []
@@ -254,15 +264,22 @@ export function stopTasksOnOtherNodes(
 export function stopTasksOnNodes(
   state: State,
   changeSet: ChangeSet,
-  { name }: Volume,
+  volume: Volume,
   isStale: (id: NodeId) => boolean,
   nowMs: number,
 ): void {
-  for (const { id: taskId, nodeId, desired, volumes } of state.task.values()) {
-    if (nodeId === undefined || !isStale(nodeId) || desired !== "running" || !volumes.includes(name)) continue;
-    const reason = `the data of ${name} there was given up`;
+  for (const { id: taskId, nodeId, desired } of tasksThatFollow(state, volume)) {
+    if (nodeId === undefined || !isStale(nodeId) || desired !== "running") continue;
+    const reason = `the data of ${volume.name} there was given up`;
     for (const change of stepToChanges({ kind: "stop", taskId, atMs: nowMs, reason }, state)) changeSet.change(change);
   }
+}
+
+/** Returns the tasks that must go where the volume's data is. A global service that shares it stays on every node. */
+function tasksThatFollow(state: State, volume: Volume): readonly Task[] {
+  const tasks = [...state.task.values()].filter(({ volumes }) => volumes.includes(volume.name));
+  const ofOtherServices = tasks.filter(({ onlyNode }) => onlyNode === undefined);
+  return ofOtherServices.length < tasks.length && isSharedWithGlobalService(state, volume) ? ofOtherServices : tasks;
 }
 
 export type DataSwitch = {
@@ -291,12 +308,13 @@ export function switchData(
   const next = repin(volume.external ? { ...pin, createdOnNodeIds: pin.nodeIds } : pin, to, generation);
   const hasData = exists || (to !== undefined && pin.staleNodeIds?.includes(to) === true);
   const forgotten = hasData ? {} : ({ isForgotten: true } as const);
+  const alone = exists && to !== undefined ? { ...next, createdOnNodeIds: [to] } : { ...next, ...forgotten };
   changeSet.change(
-    putPin(exists && to !== undefined ? { ...next, createdOnNodeIds: [to] } : { ...next, ...forgotten }),
+    putPin(isSharedWithGlobalService(state, volume) ? retie(state, pin, { to, generation, exists }) : alone),
   );
   const replica = volumeReplicaOf(state, volume.id);
   const keepsData =
-    to !== undefined && pin.nodeIds.includes(to) && pin.isMissing !== true && pin.conflict === undefined;
+    to !== undefined && dataNodesOf(pin).includes(to) && pin.isMissing !== true && pin.conflict === undefined;
   if (replica !== undefined && !keepsData)
     changeSet.change(
       to === undefined
@@ -318,12 +336,8 @@ function findTaskOnOtherNode(
   to: NodeId | undefined,
   isConnected: (id: NodeId) => boolean,
 ): Task | undefined {
-  return [...state.task.values()].find(
+  return tasksThatFollow(state, volume).find(
     (task) =>
-      task.volumes.includes(volume.name) &&
-      task.nodeId !== undefined &&
-      task.nodeId !== to &&
-      isConnected(task.nodeId) &&
-      !hasReleasedResources(state, task),
+      task.nodeId !== undefined && task.nodeId !== to && isConnected(task.nodeId) && !hasReleasedResources(state, task),
   );
 }

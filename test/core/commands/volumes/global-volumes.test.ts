@@ -1,38 +1,164 @@
-// Tests deployments in which a global service and a replicated service mount the same volume.
+// Tests a database whose volume a global service also mounts. The database must stay with its own data.
 
 import { expect, test } from "vitest";
+import { scaleService } from "../../../../src/core/commands/services.ts";
 import { deployPartOfStack, deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
+import { backupReadiness } from "../../../../src/core/commands/volumes/due-backups.ts";
+import { recoverData } from "../../../../src/core/commands/volumes/node-data.ts";
+import { useVolumeData } from "../../../../src/core/commands/volumes/use-volume-data.ts";
+import { moveVolume } from "../../../../src/core/commands/volumes/volume-transfers.ts";
+import { forgetData } from "../../../../src/core/commands/volumes/volumes.ts";
+import { asId, type NodeId } from "../../../../src/core/model/ids.ts";
+import type { ServiceSpec } from "../../../../src/core/model/service-spec.ts";
+import { applyChanges, type State } from "../../../../src/core/model/world.ts";
 import { serviceOf, stackOf, volumeOf } from "../../../fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
 
-const REFUSAL = "would create an empty volume data on every node, and shop_db could start with one of them";
-const database = (volume = "data") => serviceOf("shop", "db", { replicas: 1, volume });
-const shipper = (stack: string, volume = "data") => serviceOf(stack, "shipper", { mode: { kind: "global" }, volume });
+const WARNING = "shop_db stays on the node with its own data";
+const database = (replicas = 1, volume = "logs") => serviceOf("shop", "db", { replicas, volume });
+const shipper = (name = "shipper", volume = "logs") => serviceOf("shop", name, { mode: { kind: "global" }, volume });
 
-test("a global service of another stack may not mount a volume in which a database has data", () => {
-  const { stack: _stack, ...volume } = volumeOf("logs", "data");
-  const logs = { ...stackOf("logs", [shipper("logs")]), volumes: [{ ...volume, external: true }] };
-  expect(() => new Shop().run(deployStack(logs))).toThrow(REFUSAL);
-});
+/** Three nodes, on which the given deployments have run one after the other. */
+class SharedVolume {
+  readonly shop = new Shop();
 
-test("a global service of the same stack may not mount a volume in which a database has data", () => {
-  const shop = new Shop();
-  expect(() => shop.run(deployStack(stackOf("shop", [database(), shipper("shop")])))).toThrow(REFUSAL);
-  expect(() => shop.run(deployPartOfStack(stackOf("shop", [shipper("shop")])))).toThrow(REFUSAL);
-});
-
-test("a stack whose global and replicated services share a volume from the start deploys again and again, with a warning", () => {
-  const shop = new Shop();
-  const stack = stackOf("shop", [database("logs"), shipper("shop", "logs")]);
-  for (let round = 0; round < 2; round++) {
-    const warnings = shop.run(deployStack(stack)).warnings.filter((text) => text.includes("separate data"));
-    expect(warnings).toEqual([expect.stringContaining("shop_db gets other data when it changes to another node")]);
-    shop.settle();
+  constructor(...deployments: readonly (readonly ServiceSpec[])[]) {
+    this.shop.join("n3");
+    for (const services of deployments) {
+      this.shop.run(deployStack(stackOf("shop", services)));
+      this.settle();
+    }
   }
+
+  settle(): void {
+    for (let round = 0; round < 6; round++) this.shop.settle();
+  }
+
+  worldOf = (state: State) => ({ ...this.shop.world.world(), state });
+
+  /** The node of each task of the service, or the reason why the task waits. */
+  placesOf(name: string): readonly (string | undefined)[] {
+    const { service, task } = this.shop.world.state;
+    return [...task.values()]
+      .filter((one) => service.get(one.serviceId)?.name === name && one.desired === "running")
+      .sort((a, b) => a.slot - b.slot)
+      .map(({ nodeId, waitReason }) => nodeId ?? waitReason);
+  }
+
+  get dataNode(): NodeId {
+    return asId(this.placesOf("shop_db")[0] ?? "");
+  }
+
+  get pin() {
+    const { volume, volumePin } = this.shop.world.state;
+    return volumePin.get([...volume.values()].find(({ name }) => name === "logs")?.id ?? "") ?? expect.fail("no pin");
+  }
+
+  /** Turns the pin into one that davit 0.2.0 has written. */
+  removeTie(): void {
+    const { tiedNodeIds: _tiedNodeIds, ...pin } = this.pin;
+    this.shop.world.state.volumePin.set(pin.id, pin);
+  }
+
+  drain(node: NodeId): void {
+    this.shop.world.availability(node, "drain");
+    this.settle();
+  }
+}
+
+test.each([
+  ["is planned before it", [[shipper("agent"), database()]]],
+  ["is planned after it", [[database(), shipper()]]],
+  ["is added later", [[database()], [database(), shipper()]]],
+  ["is added while the database has no task", [[database()], [database(0)], [shipper()], [database(), shipper()]]],
+  ["was there first", [[shipper()], [database(), shipper()]]],
+  ["has been removed", [[database(), shipper()], [database()]]],
+])("a database waits for its own node if a global service with the same volume %s", (_case, deployments) => {
+  const cluster = new SharedVolume(...deployments);
+  const { dataNode } = cluster;
+  expect([cluster.pin.nodeIds.length, cluster.pin.tiedNodeIds]).toEqual([3, [dataNode]]);
+  cluster.drain(dataNode);
+  expect(cluster.placesOf("shop_db")).toEqual([expect.stringContaining(`its data is on ${dataNode}, which is drain`)]);
+  cluster.shop.world.availability(dataNode, "active");
+  cluster.settle();
+  expect(cluster.placesOf("shop_db")).toEqual([dataNode]);
+});
+
+test("after an upgrade from davit 0.2.0, a database is tied to the node on which it runs, and no task is replaced", () => {
+  const cluster = new SharedVolume([shipper("agent"), database()]);
+  const [{ dataNode }, tasks] = [cluster, [...cluster.shop.world.state.task.keys()]];
+  cluster.removeTie();
+  cluster.settle();
+  expect([cluster.pin.tiedNodeIds, [...cluster.shop.world.state.task.keys()]]).toEqual([[dataNode], tasks]);
+});
+
+test("replicas that davit 0.2.0 has spread over the nodes each stay with their own data", () => {
+  const cluster = new SharedVolume([shipper(), database(0)]);
+  cluster.shop.world.state.volumePin.set(cluster.pin.id, { ...cluster.pin, tiedNodeIds: cluster.pin.nodeIds });
+  cluster.shop.run(scaleService({ ref: "shop_db", replicas: 2 }));
+  cluster.settle();
+  const [first = "", second] = cluster.placesOf("shop_db");
+  expect(first).not.toBe(second);
+  cluster.removeTie();
+  cluster.settle();
+  cluster.drain(asId(first));
+  expect(cluster.placesOf("shop_db")).toEqual([expect.stringContaining(`its data is on ${first}`), second]);
+});
+
+test("`volume forget` and `volume use` change the database's node, and the global service keeps running", () => {
+  const cluster = new SharedVolume([database(), shipper()]);
+  const { shop, dataNode, worldOf } = cluster;
+  const forget = forgetData({ ref: "logs", isConnected: (id) => shop.world.presence.get(id) === "ready" });
+  expect(() => shop.run(forget)).toThrow("a global service keeps it in use");
+  const shippers = shop.world.running("shop_shipper").filter(({ nodeId }) => nodeId !== dataNode);
+  shop.world.lose(dataNode);
+  shop.run(forget);
+  cluster.settle();
+  expect(cluster.pin.tiedNodeIds).toEqual([cluster.dataNode]);
+  expect(cluster.dataNode).not.toBe(dataNode);
+  shop.world.reconnect(dataNode);
+  shop.run(useVolumeData({ ref: "logs", node: dataNode, worldOf, namesOnNode: new Set(["logs"]) }));
+  cluster.settle();
+  expect([cluster.placesOf("shop_db"), cluster.pin.staleNodeIds]).toEqual([[dataNode], undefined]);
+  expect(cluster.placesOf("shop_shipper")).toHaveLength(3);
+  for (const { id } of shippers) expect(shop.world.state.task.get(id)?.desired).toBe("running");
+});
+
+test("a database waits for its removed node, and runs there again when the host has joined again", () => {
+  const cluster = new SharedVolume([database(), shipper()]);
+  const { shop, dataNode } = cluster;
+  expect(shop.remove(dataNode)).toContain("logs");
+  cluster.settle();
+  expect(cluster.placesOf("shop_db")).toEqual([expect.stringContaining("which was removed")]);
+  const removed = shop.world.state.removedNode.get(dataNode) ?? expect.fail("no removed node");
+  const { changes } = recoverData(shop.world.state, removed, shop.join("n9"), new Map([["logs", true]]));
+  applyChanges(shop.world.state, changes);
+  cluster.settle();
+  expect(cluster.placesOf("shop_db")).toEqual(["n9"]);
+});
+
+test("a backup reads the database's data, and a move is refused", () => {
+  const cluster = new SharedVolume([shipper("agent"), database()]);
+  const { shop, dataNode, worldOf } = cluster;
+  const run = { id: asId<"backupRun">("run"), kind: "backup", sinceMs: 0 } as const;
+  const readiness = backupReadiness(shop.world.world(), { id: cluster.pin.id, repository: "/mnt/nas" }, run);
+  expect(readiness).toMatchObject({ kind: "proceed", node: { id: dataNode } });
+  expect(() => shop.run(moveVolume({ ref: "logs", worldOf }))).toThrow("separate data on each of 3 nodes");
+});
+
+test("each deployment in which a global service shares a volume warns once, also from another stack", () => {
+  const { stack: _stack, ...volume } = volumeOf("logs", "data");
+  const other = serviceOf("logs", "shipper", { mode: { kind: "global" }, volume: "data" });
+  for (const command of [
+    deployStack({ ...stackOf("logs", [other]), volumes: [{ ...volume, external: true }] }),
+    deployStack(stackOf("shop", [database(1, "data"), shipper("shipper", "data")])),
+    deployPartOfStack(stackOf("shop", [shipper("shipper", "data")])),
+  ])
+    expect(new Shop().run(command).warnings.filter((text) => text.includes(WARNING))).toHaveLength(1);
 });
 
 test("a global service and a replicated service share an NFS volume without a warning", () => {
   const volumes = [{ ...volumeOf("shop", "share"), driverOpts: { type: "nfs", o: "addr=nas", device: ":/share" } }];
-  const stack = { ...stackOf("shop", [database("share"), shipper("shop", "share")]), volumes };
+  const stack = { ...stackOf("shop", [database(1, "share"), shipper("shipper", "share")]), volumes };
   expect(new Shop().run(deployStack(stack)).warnings.join()).not.toContain("separate data");
 });

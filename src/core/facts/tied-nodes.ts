@@ -1,0 +1,38 @@
+// Tells which nodes have the data of a volume's replicated services and jobs. A global service creates the volume on
+// every node, but the other services that mount it must stay with their own data. Pure.
+
+import type { NodeId } from "../model/ids.ts";
+import type { Service } from "../model/records.ts";
+import type { VolumePin } from "../model/volume-pin.ts";
+
+type PinnedNodes = Pick<VolumePin, "nodeIds" | "tiedNodeIds">;
+
+export function isGlobalService({ mode }: Pick<Service, "mode">): boolean {
+  return mode.kind === "global" || mode.kind === "global-job";
+}
+
+/** Whether the service's first task ties its volumes to a node. A container of `davit run` only visits them. */
+export function tiesVolumes(service: Service): boolean {
+  return !isGlobalService(service) && service.oneOffOf === undefined;
+}
+
+/** Returns the nodes to which the volume's services are tied. Empty if only global services have used the volume. */
+export function tiedNodesOf({ nodeIds, tiedNodeIds }: PinnedNodes): readonly NodeId[] {
+  return tiedNodeIds ?? (nodeIds.length === 1 ? nodeIds : []);
+}
+
+/** Returns the nodes that placements and commands mean by the volume's data: the tied ones, or else all that have it. */
+export function dataNodesOf(pin: PinnedNodes | undefined): readonly NodeId[] {
+  if (pin === undefined) return [];
+  return pin.tiedNodeIds === undefined || pin.tiedNodeIds.length === 0 ? pin.nodeIds : pin.tiedNodeIds;
+}
+
+/** Returns the pin after a task was placed on a node, or the same object if nothing changes. */
+export function pinAfterPlacement<Pin extends PinnedNodes>(pin: Pin, service: Service, nodeId: NodeId): Pin {
+  const isPinned = pin.nodeIds.includes(nodeId);
+  const nodeIds = isPinned ? pin.nodeIds : [...pin.nodeIds, nodeId];
+  if (isGlobalService(service))
+    return isPinned && pin.tiedNodeIds !== undefined ? pin : { ...pin, nodeIds, tiedNodeIds: tiedNodesOf(pin) };
+  if (pin.nodeIds.length === 0) return { ...pin, nodeIds, ...(pin.tiedNodeIds && { tiedNodeIds: nodeIds }) };
+  return tiesVolumes(service) && tiedNodesOf(pin).length === 0 ? { ...pin, tiedNodeIds: [nodeId] } : pin;
+}
