@@ -9,6 +9,8 @@ import {
   scaleService,
   updateService,
 } from "../core/commands/services.ts";
+import { exchangedVolumeWarnings } from "../core/commands/stacks/rollback-stack.ts";
+import { keptReplicaDataWarnings } from "../core/commands/volumes/kept-volumes.ts";
 import { startService, stopService } from "../core/commands/stop-start.ts";
 import { currentVersion, specOf, versionsOf } from "../core/commands/versions.ts";
 import { runsBothVersions, phaseOf } from "../core/facts/rollouts.ts";
@@ -110,10 +112,12 @@ function writeHandlers(deps: ApiDependencies) {
   return {
     "POST /v1/services/{ref}/scale": async ({ params, body, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.scale", params.ref);
-      return toView(
-        deps,
-        (await mutate(deps, actor, "service.scale", scaleService({ ref, ifMatch, replicas: body.replicas }))).result,
-      );
+      const { state } = deps.backend.world();
+      // The planner creates the volumes right after the commit, so this must be looked up before.
+      const warnings = keptReplicaDataWarnings(state, specOf(state, findService(deps, ref)), body.replicas);
+      const command = scaleService({ ref, ifMatch, replicas: body.replicas });
+      const { result } = await mutate(deps, actor, "service.scale", command);
+      return { ...toView(deps, result), ...(warnings.length > 0 && { warnings }) };
     },
     "POST /v1/services/{ref}/update": async ({ params, body, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.update", params.ref);
@@ -122,11 +126,11 @@ function writeHandlers(deps: ApiDependencies) {
     },
     "POST /v1/services/{ref}/rollback": async ({ params, body, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.rollback", params.ref);
-      return toView(
-        deps,
-        (await mutate(deps, actor, "service.rollback", rollbackService({ ref, ifMatch, targetVersion: body.to })))
-          .result,
-      );
+      const before = specOf(deps.backend.world().state, findService(deps, ref));
+      const command = rollbackService({ ref, ifMatch, targetVersion: body.to });
+      const { result } = await mutate(deps, actor, "service.rollback", command);
+      const warnings = exchangedVolumeWarnings(before, specOf(deps.backend.world().state, result));
+      return { ...toView(deps, result), ...(warnings.length > 0 && { warnings }) };
     },
     "POST /v1/services/{ref}/restart": async ({ params, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.restart", params.ref);

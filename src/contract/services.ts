@@ -160,6 +160,11 @@ const serviceFields = {
 export const serviceSchema = z.object(serviceFields).openapi("Service");
 export type ServiceView = Infer<typeof serviceSchema>;
 
+/** `warnings` says what the change does to the service's data. Absent if there is nothing to say. */
+const changedServiceSchema = z
+  .object({ ...serviceFields, warnings: optional(z.array(text)) })
+  .openapi("ChangedService");
+
 const serviceVersionSchema = z.object({
   version: integer,
   hash: text,
@@ -235,7 +240,7 @@ export const scaleService = endpoint("POST /v1/services/{ref}/scale", {
   access: "deploy",
   ifMatch: true,
   body: scaleSchema,
-  answer: serviceSchema,
+  answer: changedServiceSchema,
   etag: true,
 });
 
@@ -277,7 +282,7 @@ export const rollbackService = endpoint("POST /v1/services/{ref}/rollback", {
   access: "deploy",
   ifMatch: true,
   body: rollbackSchema,
-  answer: serviceSchema,
+  answer: changedServiceSchema,
   etag: true,
 });
 

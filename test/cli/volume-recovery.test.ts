@@ -1,6 +1,7 @@
 // Tests the commands that choose which data a volume's services use, and what davit says about second copies.
 
 import { expect, test, vi } from "vitest";
+import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
 import {
   completeTransfer,
   importVolume,
@@ -9,9 +10,11 @@ import {
 import { clusterOf } from "../../src/core/facts/nodes.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId, type VolumeId } from "../../src/core/model/ids.ts";
+import { recoveryAdvice } from "../../src/core/problems/data-advice.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import { deploy, serve, type Serving } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { commandContext } from "../fakes/command-context.ts";
+import { serviceOf, stackOf, withPerReplicaVolumes } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 
 const [N1, N2] = [asId<"node">("n1"), asId<"node">("n2")];
@@ -345,4 +348,106 @@ test("replaced data is brought back on another node than the one with the curren
   await client("POST /v1/volumes/{ref}/use", { ref: replacedId, body: {} });
   const [transfer = expect.fail("no transfer")] = state.volumeTransfer.values();
   expect(nextTransferAction(backend.world(), transfer)).toEqual({ kind: "activate" });
+});
+
+test("`volume prune` keeps old data that is more than twice as large as the current data, unless it gets --force", async () => {
+  const { backend, client } = await serveShop();
+  backend.volumeSizes = async (node, names) => new Map(names.map((name) => [name, node === N1 ? 4_096 : 40_000_000]));
+  const cli = new Harness({ client });
+  await cli.run("volume", "prune", "--yes", "--detach");
+  expect(cli.stderr).toContain("keeping the old data of shop_data: the current data of shop_data has only 4");
+  expect(backend.model.state.volumeDeletion.size).toBe(0);
+  await cli.run("volume", "prune", "--yes", "--detach", "--force");
+  expect(backend.model.state.volumeDeletion.size).toBe(1);
+});
+
+test("scaling up and deploying warn of a replica's data that `volume rm --keep-data` has left", async () => {
+  const { backend, client } = await serveShop();
+  const stack = (replicas: number) =>
+    stackOf("ring", [withPerReplicaVolumes(serviceOf("ring", "db", { replicas, volume: "ring_data" }))]);
+  const cli = new Harness({ client });
+  const warning = "an earlier volume ring_data.2 was removed without its data";
+  for (const replicas of [2, 1]) {
+    await deploy(client, stack(replicas));
+    backend.run(60_000);
+  }
+  expect(await cli.run("volume", "rm", "ring_data.2", "--keep-data"), cli.stderr).toBe(0);
+  const warningsOf = (replicas: number) =>
+    deployStack(stack(replicas))(backend.model.state, commandContext(backend.model.nowMs)).result.warnings.join();
+  expect([warningsOf(1).includes(warning), warningsOf(2).includes(warning)]).toEqual([false, true]);
+  expect(await cli.run("scale", "ring_db=2", "--detach"), cli.stderr).toBe(0);
+  expect(cli.stderr).toContain(`warning: ${warning}`);
+});
+
+test("`service rollback` warns if the earlier version mounts another volume", async () => {
+  const { backend, client } = await serveShop();
+  await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_v2" })]));
+  backend.run(60_000);
+  const cli = new Harness({ client });
+  expect(await cli.run("service", "rollback", "shop_store", "--detach"), cli.stderr).toBe(0);
+  expect(cli.stderr).toContain("warning: shop_store uses the volume shop_data again instead of shop_v2");
+});
+
+test("a restore to another node warns of a newer second copy, and of the service's volume that stays behind", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state, nowMs } = backend.model;
+  const store = serviceOf("shop", "store", { replicas: 1, volume: "shop_data" });
+  const { container } = store.template;
+  const mounts = container.mounts.flatMap((mount) => [mount, { ...mount, volume: "shop_logs", target: "/logs" }]);
+  await deploy(
+    client,
+    stackOf("shop", [{ ...store, template: { ...store.template, container: { ...container, mounts } } }]),
+  );
+  backend.run(60_000);
+  state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: nowMs });
+  const cli = new Harness({ client, answers: ["n", "n"] });
+  await cli.run("volume", "restore", "shop_data", "--node", "n1");
+  expect(cli.stderr).not.toContain("warning");
+  await cli.run("volume", "restore", "shop_data", "--node", "n2");
+  expect(cli.stderr).toContain("warning: the second copy on n2 is newer than the last backup");
+  expect(cli.stderr).toContain("warning: shop_store also mounts shop_logs, which stays on n1");
+});
+
+test("the advice for a lost volume names the newest old copy first, and says if the backups are on the lost node", async () => {
+  const { client } = await serveShop();
+  const [early, late] = ["2030-01-01T00:00:00.000Z", "2030-01-02T00:00:00.000Z"];
+  const lastUsed = [
+    { node: "n2", at: early },
+    { node: "n3", at: late },
+  ];
+  const volume = { ...(await client("GET /v1/volumes/{ref}", { ref: "shop_data" })), oldOn: ["n2", "n3"], lastUsed };
+  const adviceFor = (repository: string) =>
+    recoveryAdvice({ ...volume, backup: { repository, lastAt: early } }, () => 0);
+  expect(adviceFor("n2:/srv")).toMatch(/old\), or .*--node n3 .*--node n2 /);
+  expect(adviceFor("n1:/srv")).toContain("but it is on n1 too");
+  expect(adviceFor("/srv")).toContain("if /srv is a share that NODE has too");
+});
+
+test("a drain does not call a node empty while it has backups, and `status` names them after the node is removed", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state, nowMs } = backend.model;
+  const backup = { repository: "n2:/srv/backups" };
+  state.volume.set(id, { ...(state.volume.get(id) ?? expect.fail("no volume")), backup });
+  const lastBackup = { atMs: nowMs, snapshot: "1a2b", bytes: 1 };
+  state.volumeBackup.set(id, { id, usedSettings: { ...backup, password: "x" }, lastBackup });
+  const cli = new Harness({ client });
+  expect(await cli.run("node", "drain", "n2"), cli.stderr).toBe(0);
+  expect(cli.stdout).toContain("n2 has no tasks left, but it still has the backups of shop_data");
+  state.node.delete(N2);
+  backend.notifyChange();
+  await cli.run("status");
+  expect(cli.stdout).toContain("the existing backups are only in /srv/backups on the host that was n2");
+});
+
+test.each([
+  ["n2", "n3"],
+  ["n3", "n2"],
+])("a move without a target avoids %s, which has the volume's backups", async (repositoryNode, target) => {
+  const { backend, client, id } = await serveShop();
+  const { state } = backend.model;
+  const n3 = backend.model.node("n3");
+  state.nodeStatus.set(n3, { ...(state.nodeStatus.get(n3) ?? expect.fail("no status")), protocol: PROTOCOL_VERSION });
+  state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1] });
+  state.volumeBackup.set(id, { id, repository: `${repositoryNode}:/srv` });
+  expect((await client("POST /v1/volumes/{ref}/move", { ref: id, body: {} })).transfer?.to).toBe(target);
 });

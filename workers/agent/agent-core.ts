@@ -152,6 +152,7 @@ export class AgentCore implements SessionShared {
       containerNetwork: ports.containerNetwork,
       fetchImage: ports.fetchImage,
       admitTask: ports.admitTask,
+      releaseTask: ports.releaseTask,
       logStore: ports.logStore,
       onEngineLost: (reason) => this.#engineWatch.reconnect(reason),
       onStatuses: (changed, removed) => this.#session?.observe(changed, removed),

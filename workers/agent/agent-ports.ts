@@ -51,6 +51,8 @@ export type AgentPorts = {
    * nothing is checked.
    */
   readonly admitTask?: ((volumes: readonly VolumeAssignment[]) => Promise<void>) | undefined;
+  /** Called when a task's container has been stopped: records the end of its use of the volumes. Never rejects. */
+  readonly releaseTask?: ((volumes: readonly VolumeAssignment[]) => Promise<void>) | undefined;
   /** Keeps the logs of removed containers. If absent, a log is deleted with its container. */
   readonly logStore?: LogStore;
   readonly nodeFacts: () => Promise<Welcome["node"]>;

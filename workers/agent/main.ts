@@ -240,6 +240,7 @@ async function createComponents(
       fetchImage: (reference) => images.fetch(reference),
       listStoredImages: () => images.list(),
       admitTask: (volumes) => store.admitTask(volumes),
+      releaseTask: (volumes) => store.releaseTask(volumes),
       logStore,
       issuerKeys,
       probes: createProbeRunner(engine, clock),

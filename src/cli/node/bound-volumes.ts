@@ -43,29 +43,47 @@ export async function findBoundVolumes(context: CliContext, { id, name }: NodeVi
  * Prints the data that no service uses on a node that is about to be drained or removed: second copies, backups, and
  * volumes without a service.
  */
-export async function printOtherData(context: CliContext, { name }: NodeView): Promise<void> {
+export async function printOtherData(context: CliContext, node: NodeView): Promise<void> {
+  const client = await context.client();
+  const { name } = node;
+  const copies = (await client("GET /v1/volumes")).filter(({ copy }) => copy?.node === name);
+  if (copies.length > 0)
+    printInfo(
+      context,
+      `${name} has the second copy of ${namesOf(copies)}: davit makes a new one on another node, and davit status reports a problem if no node can take the copy`,
+    );
+  const { withBackups, unused } = await findIdleData(context, node);
+  if (withBackups.length > 0)
+    printInfo(
+      context,
+      `${name} has the backups of ${namesOf(withBackups)}, and davit does not move them. Before you retire the host, copy their folders to another place`,
+    );
+  if (unused.length > 0)
+    printInfo(
+      context,
+      `${name} has the only data of ${namesOf(unused)}, which no service uses. Before you retire the host, save it with davit volume move or davit volume export`,
+    );
+}
+
+type IdleData = { readonly withBackups: readonly VolumeView[]; readonly unused: readonly VolumeView[] };
+
+/** Returns the volumes whose backups are on this node, and those without a service whose only data is there. */
+export async function findIdleData(context: CliContext, { name }: NodeView): Promise<IdleData> {
   const client = await context.client();
   const volumes = await client("GET /v1/volumes");
-  const print = (matches: (volume: VolumeView) => boolean, describe: (names: string) => string): void => {
-    const names = volumes.filter(matches).map((volume) => volume.name);
-    if (names.length > 0) printInfo(context, describe(names.join(", ")));
+  return {
+    withBackups: volumes.filter(
+      ({ backup }) => backup?.lastAt !== undefined && backup.repository?.startsWith(`${name}:`) === true,
+    ),
+    unused: volumes.filter(
+      ({ nodes, tiedTo = nodes, services = [], replaced }) =>
+        services.length === 0 && replaced === undefined && tiedTo.join() === name,
+    ),
   };
-  print(
-    ({ copy }) => copy?.node === name,
-    (names) =>
-      `${name} has the second copy of ${names}: davit makes a new one on another node, and davit status reports a problem if no node can take the copy`,
-  );
-  print(
-    ({ backup }) => backup?.lastAt !== undefined && backup.repository?.startsWith(`${name}:`) === true,
-    (names) =>
-      `${name} has the backups of ${names}, and davit does not move them. Before you retire the host, copy their folders to another place`,
-  );
-  print(
-    ({ nodes, tiedTo = nodes, services = [], replaced }) =>
-      services.length === 0 && replaced === undefined && tiedTo.join() === name,
-    (names) =>
-      `${name} has the only data of ${names}, which no service uses. Before you retire the host, save it with davit volume move or davit volume export`,
-  );
+}
+
+export function namesOf(volumes: readonly VolumeView[]): string {
+  return volumes.map(({ name }) => name).join(", ");
 }
 
 /**

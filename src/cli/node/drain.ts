@@ -10,7 +10,14 @@ import { waitForChange } from "../poll.ts";
 import { nodeNames, oneRef } from "../refs.ts";
 import { waitForTransfer } from "../volume/data.ts";
 import { DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../wait.ts";
-import { findBoundVolumes, findRemainingData, formatBoundVolumes, printOtherData } from "./bound-volumes.ts";
+import {
+  findBoundVolumes,
+  findIdleData,
+  findRemainingData,
+  formatBoundVolumes,
+  namesOf,
+  printOtherData,
+} from "./bound-volumes.ts";
 
 const MAX_LISTED_TASKS = 8;
 
@@ -26,7 +33,7 @@ export const nodeDrain = buildCommand<Flags, [string], CliContext>({
   docs: {
     brief: "move a node's tasks to other nodes, and wait until it is empty",
     fullDescription:
-      "Each replacement starts before the old task stops. update_config.parallelism limits how many tasks of a service move at once. Tasks that no other node can run are stopped immediately. With --deadline they keep running until the deadline, when all remaining tasks are stopped. Services with local data on the node stop until you run davit node activate; davit lists them first. With --move-volumes their data is first moved to other nodes, one volume at a time; if some data stays, the command fails.",
+      "Each replacement starts before the old task stops. update_config.parallelism limits how many tasks of a service move at once. Tasks that no other node can run are stopped immediately. With --deadline they keep running until the deadline, when all remaining tasks are stopped. Services with local data on the node stop until you run davit node activate; davit lists them first. With --move-volumes their data is first moved to other nodes, one volume at a time; if some of it stays, the command fails. Backups and volumes that no service uses stay on the node, and the command names them.",
   },
   parameters: {
     positional: oneRef("NODE", "name, ID or start of the ID", nodeNames),
@@ -163,7 +170,14 @@ async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: 
     (await client("GET /v1/tasks")).filter(({ name }) => seenTaskNames.has(name)),
   );
   const remainingData = (await findRemainingData(context, node)).map(({ name }) => name);
-  const result = remainingData.length === 0 ? `${node.name} is empty` : `${node.name} has no tasks left`;
+  const { withBackups, unused } = await findIdleData(context, node);
+  const idleData = [
+    ...(unused.length === 0 ? [] : [`the data of ${namesOf(unused)}`]),
+    ...(withBackups.length === 0 ? [] : [`the backups of ${namesOf(withBackups)}`]),
+  ];
+  const exception = idleData.length === 0 ? "" : `, but it still has ${idleData.join(" and ")}`;
+  const isEmpty = remainingData.length + idleData.length === 0;
+  const result = isEmpty ? `${node.name} is empty` : `${node.name} has no tasks left${exception}`;
   printResult(context, remainingTasks.length === 0 ? result : renderUnstoppedTasks(node.name, remainingTasks));
   if (remainingData.length > 0)
     printInfo(

@@ -147,7 +147,7 @@ export const serviceScale = buildCommand<WaitFlags, string[], CliContext>({
       printResult(this, `${service.name} is scaled to ${replicas}`);
       const { spec } = await client("GET /v1/services/{ref}", { ref: service.id });
       const warning = sharedVolumeWarning(spec);
-      if (warning !== undefined) printInfo(this, `warning: ${warning}`);
+      for (const text of [warning ?? [], service.warnings ?? []].flat()) printInfo(this, `warning: ${text}`);
       const keptDataMessage = retainedDataNote(spec, await client("GET /v1/volumes"));
       if (keptDataMessage !== undefined) printInfo(this, keptDataMessage);
       services.push(acceptVersion(service));
@@ -251,6 +251,7 @@ const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
       body: flags.to === undefined ? {} : { to: flags.to },
     });
     printResult(this, `${service.name} returns to version ${service.version}`);
+    for (const warning of service.warnings ?? []) printInfo(this, `warning: ${warning}`);
     if (isJobMode(service.mode) && service.stack !== undefined)
       printInfo(
         this,

@@ -21,7 +21,7 @@ export function createVolumeWarner(context: CliContext, stack: StackSpec): () =>
       if (mounts === undefined) continue;
       const warning = mounts.some(({ target }) => posix.resolve("/", target) === path)
         ? `warning: ${service}: the data that its running tasks have in ${path} is not copied to the new mount; it stays in a Docker volume on their nodes`
-        : `warning: ${service}: its image declares a volume at ${path}, but the file mounts nothing there, so each new task starts without the earlier data. To keep data from now on, add a volume: "volumes: [${path}]". The new volume does not get the current data, so save the data first with davit cp`;
+        : `warning: ${service}: its image declares a volume at ${path}, but the file mounts nothing there, so each new task starts without the earlier data, which stays on its node (docker volume ls --filter name=davit-image-volume). To keep data from now on, add a volume: "volumes: [${path}]". The new volume does not get the current data, so save the data first with davit cp`;
       if (!printedWarnings.has(warning)) printInfo(context, warning);
       printedWarnings.add(warning);
     }

@@ -3,7 +3,7 @@
 
 import { buildCommand } from "@stricli/core";
 import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
-import { restoreTargetWarnings } from "../../core/facts/restore-warnings.ts";
+import { restoreDataWarnings, restoreTargetWarnings } from "../../core/facts/restore-warnings.ts";
 import { DAMAGE_ADVICE, isCurrentFailure, isRepositoryDamage } from "../../core/facts/volume-backups.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, askConfirmation, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
@@ -175,7 +175,7 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
     aliases: { y: "yes" },
   },
   async func({ snapshot, node, yes, deletePrevious, ...flags }, ref) {
-    if (node !== undefined) await warnOfConstraints(this, ref, node);
+    if (node !== undefined) await warnOfTarget(this, ref, node);
     if (
       !yes &&
       !(await askConfirmation(
@@ -203,7 +203,7 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
 });
 
 /** A volume that does not exist has no services. The restore itself then creates it, or reports the wrong name. */
-async function warnOfConstraints(context: CliContext, ref: string, node: string): Promise<void> {
+async function warnOfTarget(context: CliContext, ref: string, node: string): Promise<void> {
   const client = await context.client();
   const volume = await client("GET /v1/volumes/{ref}", { ref }).catch((error: unknown) => {
     if (error instanceof DavitError && error.code === "not_found") return undefined;
@@ -212,7 +212,11 @@ async function warnOfConstraints(context: CliContext, ref: string, node: string)
   const placements = await Promise.all(
     (volume?.services ?? []).map((service) => client("GET /v1/services/{ref}/explain", { ref: service })),
   );
-  for (const warning of restoreTargetWarnings(placements, node)) printInfo(context, `warning: ${warning}`);
+  const nodeName = (await client("GET /v1/nodes/{ref}", { ref: node })).name;
+  const dataWarnings =
+    volume === undefined ? [] : restoreDataWarnings(volume, await client("GET /v1/volumes"), nodeName);
+  for (const warning of [...restoreTargetWarnings(placements, node), ...dataWarnings])
+    printInfo(context, `warning: ${warning}`);
 }
 
 /** davit volume snapshots [VOLUME] */

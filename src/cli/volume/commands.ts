@@ -216,7 +216,8 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
       all: { kind: "boolean", brief: "also delete volumes that no service uses", default: false },
       force: {
         kind: "boolean",
-        brief: "also delete old data of volumes that were emptied or forgotten, which may be its last copy",
+        brief:
+          "also delete old data of volumes that were emptied, forgotten or have shrunk to less than half, which may be its last copy",
         default: false,
       },
       yes: { kind: "boolean", brief: "do not ask", default: false },

@@ -68,15 +68,24 @@ export function unavailableDataReason(facts: PruneFacts, volume: VolumeView): st
 }
 
 /** Returns a reason if the volume's current data lacks its earlier contents. */
-function emptiedDataReason({ volumes, nowMs }: PruneFacts, volume: VolumeView): string | undefined {
+function emptiedDataReason(facts: PruneFacts, volume: VolumeView): string | undefined {
+  const { volumes, nowMs } = facts;
+  const oldSizes = [
+    ...(volume.oldOn ?? []).map((node) => sizeOf(facts, volume.name, node)),
+    ...volumes.flatMap(
+      ({ name, nodes, replaced }) => (replaced?.volume === volume.name && sizeOf(facts, name, nodes[0])) || [],
+    ),
+  ];
   const hasKeptCopy = volumes.some(
     ({ replaced }) =>
       replaced?.volume === volume.name && replaced.isKeptCopy && nowMs - Date.parse(replaced.at) < KEPT_COPY_WARNING_MS,
   );
   const causes = [
     volume.nodes.length === 0 && "it has no current data",
-    volume.isForgotten === true && "it may have started empty after davit volume forget or davit node rm --volumes",
+    volume.isForgotten === true &&
+      "it may have started empty after davit volume forget, davit volume rm --keep-data or davit node rm --volumes",
     hasKeptCopy && "it has lost most of its data during the last day",
+    describeShrinkage(facts, volume.name, Math.max(0, ...oldSizes.map((size) => size?.bytes ?? 0))) ?? false,
   ];
   const cause = causes.find((text) => text !== false);
   return (
@@ -86,10 +95,16 @@ function emptiedDataReason({ volumes, nowMs }: PruneFacts, volume: VolumeView): 
 
 /** Returns a warning to append if the old data `name` on a node is much larger than the volume's current data. */
 export function sizeWarning(facts: PruneFacts, volume: string, name: string, node: string | undefined): string {
-  const [currentNode] = facts.volumes.find((other) => other.name === volume)?.nodes ?? [];
-  const [currentBytes, oldBytes = 0] = [sizeOf(facts, volume, currentNode)?.bytes, sizeOf(facts, name, node)?.bytes];
-  if (currentBytes === undefined || currentBytes >= oldBytes / 2) return "";
-  return `\n  warning: the current data of ${volume} has only ${formatBytes(currentBytes)}, so this may be the last copy of the rest`;
+  const shrinkage = describeShrinkage(facts, volume, sizeOf(facts, name, node)?.bytes);
+  return shrinkage === undefined ? "" : `\n  warning: ${shrinkage}, so this may be the last copy of the rest`;
+}
+
+/** Returns undefined unless the volume's current data has less than half of `oldBytes`. */
+function describeShrinkage(facts: PruneFacts, volume: string, oldBytes = 0): string | undefined {
+  const { nodes = [], tiedTo = nodes } = facts.volumes.find((other) => other.name === volume) ?? {};
+  const currentBytes = sizeOf(facts, volume, tiedTo[0])?.bytes;
+  if (currentBytes === undefined || currentBytes >= oldBytes / 2) return undefined;
+  return `the current data of ${volume} has only ${formatBytes(currentBytes)} instead of ${formatBytes(oldBytes)}`;
 }
 
 export function isReady({ nodes }: PruneFacts, node: string): boolean {

@@ -40,8 +40,10 @@ import {
   recordRunFailure,
   recordWaitReason,
   recordVerification,
+  withReadSettings,
 } from "../../core/commands/volumes/volume-backups.ts";
 import {
+  isRepositoryMissing,
   failedSpanOf,
   hasLostData,
   type PreviousBackup,
@@ -240,7 +242,10 @@ export class VolumeBackupController extends Controller {
     const { usedSettings: used, lastBackup } = record;
     const targetBeforeClaim = this.#targetOf(readiness);
     const { repositoryText } = targetBeforeClaim;
-    if (used?.repository !== repositoryText) await restic.create(targetBeforeClaim, [...queue.state.node.values()]);
+    if (used?.repository !== repositoryText) {
+      if (run.isForced !== true) await this.#checkOtherBackupsExist(readiness, repositoryText);
+      await restic.create(targetBeforeClaim, [...queue.state.node.values()]);
+    }
     const existing = await this.#claimRepository(volume, targetBeforeClaim);
     const existingBytes = existing && (existing.length === 0 ? 0 : (existing.at(-1)?.bytes ?? Infinity));
     const previous = previousBackupOf(record, existing);
@@ -258,7 +263,7 @@ export class VolumeBackupController extends Controller {
       refuseIfEmpty: run.isForced !== true && (existingBytes ?? lastBackup?.bytes ?? 0) > 0,
     });
     const summary = describeNewData(outcome);
-    const description = [summary, ...outcome.notes].join("; ");
+    const description = [summary, ...outcome.notes, ...sameNodeNote(readiness)].join("; ");
     const usedSettings = repositoryAccess(repositoryText, volume);
     const finished = { id: volume.id, runId: run.id, nowMs: clock.nowMs() };
     const beforeShrinking = hasLostData(outcome, limits) ? (record.beforeShrinking ?? previous) : undefined;
@@ -268,6 +273,28 @@ export class VolumeBackupController extends Controller {
       ...(isKeepPaused ? [unconfirmedKeepWarning(volume.name)] : []),
     ];
     await queue.commit(recordBackup({ ...finished, ...outcome, usedSettings, description, warnings, beforeShrinking }));
+  }
+
+  /**
+   * Rejects with `conflict` if other volumes have backups in the same folder of a node, and the newest of these is not
+   * there. The disk is then probably not mounted, and a new repository would fill the folder below it.
+   */
+  async #checkOtherBackupsExist({ volume, ...location }: ReadyBackup, repositoryText: string): Promise<void> {
+    const { state } = this.context.queue;
+    const [newest] = [...state.volumeBackup.values()]
+      .filter(({ id, usedSettings }) => usedSettings?.repository === repositoryText && state.volume.has(id))
+      .sort((a, b) => (b.lastBackup?.atMs ?? 0) - (a.lastBackup?.atMs ?? 0));
+    const other = state.volume.get(newest?.id ?? "");
+    if (location.repository.kind !== "node" || other === undefined) return;
+    const list = async (): Promise<unknown> =>
+      await this.#input.restic.snapshots(
+        this.#targetOf({ ...location, volume: withReadSettings(other, backupOf(state, other.id)) }),
+      );
+    if (!isRepositoryMissing(await list().then(() => "", reasonOf))) return;
+    throw new DavitError(
+      "conflict",
+      `${repositoryText} no longer has the backups of ${other.name}, so its disk may not be mounted. To make a new repository there anyway: davit volume backup ${volume.name} --force`,
+    );
   }
 
   /**
@@ -355,6 +382,16 @@ function previousBackupOf(
   const newest = existing.at(-1);
   if (newest?.bytes === undefined || newest.id === lastBackup?.snapshot) return lastBackup;
   return { snapshot: newest.id, atMs: newest.atMs, bytes: newest.bytes };
+}
+
+/** Says if the backup may be lost together with the volume. */
+function sameNodeNote({ node, repository, repositoryNode }: ReadyBackup): readonly string[] {
+  const isOnOwnNode = repository.kind === "directory" || repositoryNode?.id === node.id;
+  return isOnOwnNode
+    ? [
+        `the backup is in a folder of ${node.name}, like the volume: unless that is a mounted share, both are lost with that node`,
+      ]
+    : [];
 }
 
 function failedBackupsOf(state: State, name: string): FailedBackups {

@@ -23,11 +23,20 @@ export function backupObstacles(state: State, volume: Volume): readonly string[]
   return [
     ...(uncopyable === undefined ? [] : [`davit cannot copy the data, because ${uncopyable}: remove x-davit.backup`]),
     ...repositoryObstacles(state, volume.name, backup),
+    ...removedRepositoryNote(state, volume),
     ...missingSecrets,
     ...(backup.schedule !== undefined && nodeCount > 1
       ? [`it has separate data on each of ${nodeCount} nodes: use x-davit.per_replica instead of a global service`]
       : []),
   ];
+}
+
+/** The user may be about to wipe the removed host that has the volume's backups. */
+function removedRepositoryNote(state: State, { id, backup }: Volume): readonly string[] {
+  const used = state.volumeBackup.get(id)?.usedSettings?.repository;
+  const repository = used !== undefined && used === backup?.repository ? parseRepository(used) : undefined;
+  if (repository?.kind !== "node" || [...state.node.values()].some(({ name }) => name === repository.node)) return [];
+  return [`the existing backups are only in ${repository.path} on the host that was ${repository.node}`];
 }
 
 function repositoryObstacles(

@@ -1,7 +1,8 @@
-// Warns of a restore to a node that the constraints of the volume's services exclude. Such a restore is not refused,
-// because the user may change the constraints afterwards. Pure.
+// Warns of a restore to another node after which the volume's services cannot start, or lack newer data. Such a restore
+// is not refused, because the user may change constraints or restore the other volumes afterwards. Pure.
 
 import type { ServiceExplainView } from "../../contract/services.ts";
+import type { VolumeView } from "../../contract/volumes.ts";
 
 /** `placements` are those of the services that mount the volume. `nodeRef` is a node's name, id or start of the id. */
 export function restoreTargetWarnings(placements: readonly ServiceExplainView[], nodeRef: string): readonly string[] {
@@ -10,4 +11,27 @@ export function restoreTargetWarnings(placements: readonly ServiceExplainView[],
     if (target?.unmetConstraint === undefined) return [];
     return `${service} cannot run on ${target.node}, because it has the constraint ${target.unmetConstraint}. With its data there, it stays down until you change that constraint and deploy, even if its own node returns`;
   });
+}
+
+/** Warns if the volume has a second copy that is newer than its backup, and of the volumes that stay behind. */
+export function restoreDataWarnings(
+  volume: VolumeView,
+  volumes: readonly VolumeView[],
+  node: string,
+): readonly string[] {
+  const { name, copy, backup, services = [], replica } = volume;
+  if ((volume.tiedTo ?? volume.nodes).includes(node)) return [];
+  const warnings = volumes.flatMap((other) => {
+    const service = other.services?.find((user) => services.includes(user));
+    const isOfOtherReplica = replica !== undefined && other.replica !== undefined && other.replica !== replica;
+    const nodes = [...(other.tiedTo ?? other.nodes), ...(other.removedNodes ?? [])];
+    if (other.id === volume.id || service === undefined || isOfOtherReplica) return [];
+    if (nodes.length === 0 || nodes.includes(node)) return [];
+    return `${service} also mounts ${other.name}, which stays on ${nodes.join(", ")}. The service cannot start until that volume is on ${node} too`;
+  });
+  if (copy?.at === undefined || copy.at <= (backup?.lastAt ?? "")) return warnings;
+  return [
+    `the second copy on ${copy.node} is newer than the last backup, and becomes an old copy. To use it instead, with the other volumes of its services: davit volume promote ${name}`,
+    ...warnings,
+  ];
 }

@@ -14,8 +14,10 @@ export type AgeOf = (time: string) => number;
 export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeOf, node?: string): string {
   const { name, copy, backup, oldOn = [], lastUsed = [] } = volume;
   const ageOf = (time: string): string => formatSpan(Math.max(0, Math.round(ageMsOf(time) / 1_000)) * 1_000);
-  const oldCopies = oldOn.map((oldNode) => {
-    const at = lastUsed.find((entry) => entry.node === oldNode)?.at;
+  const lastUseOf = (oldNode: string): string | undefined => lastUsed.find((entry) => entry.node === oldNode)?.at;
+  const newestFirst = oldOn.toSorted((a, b) => (lastUseOf(b) ?? "").localeCompare(lastUseOf(a) ?? ""));
+  const oldCopies = newestFirst.map((oldNode) => {
+    const at = lastUseOf(oldNode);
     return `davit volume use ${name} --node ${oldNode} (an old copy${at === undefined ? "" : `, last used ${ageOf(at)} ago`})`;
   });
   // These options are better than an empty volume. `copy` is the replica, and `oldOn` names nodes with stale data.
@@ -25,7 +27,9 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeOf, node?: string
       : [`davit volume promote ${name} (the second copy on ${copy.node}, ${ageOf(copy.at)} old)`]),
     ...(backup?.lastAt === undefined
       ? []
-      : [`davit volume restore ${name} --node ${node ?? "NODE"} (the last backup, ${ageOf(backup.lastAt)} old)`]),
+      : [
+          `davit volume restore ${name} --node ${node ?? "NODE"} (the last backup, ${ageOf(backup.lastAt)} old${node === undefined ? repositoryCaveat(volume) : ""})`,
+        ]),
     ...(backup?.repository === undefined || backup.lastAt !== undefined
       ? []
       : [`davit volume restore ${name} --node ${node ?? "NODE"} (if ${backup.repository} has a backup)`]),
@@ -35,4 +39,12 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeOf, node?: string
   return better.length === 0
     ? `run ${empty} (an empty volume: davit knows of no other copy and no backup)`
     : `run ${better.join(", or ")}. As a last resort, run ${empty} (an empty volume)`;
+}
+
+/** Says when the backups cannot be read without the node that has the volume's data. */
+function repositoryCaveat({ backup, nodes, removedNodes = [], tiedTo = nodes }: VolumeView): string {
+  const repository = backup?.repository ?? "";
+  if (repository.startsWith("/")) return `, if ${repository} is a share that NODE has too`;
+  const node = [...tiedTo, ...removedNodes].find((name) => repository.startsWith(`${name}:`));
+  return node === undefined ? "" : `, but it is on ${node} too`;
 }

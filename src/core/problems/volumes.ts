@@ -100,7 +100,7 @@ function unplacedReplicaProblem({ copy: replica, noCopyReason, oldOn }: VolumeVi
     severity: "warning",
     summary: replica === undefined ? "has no second copy" : `cannot use its second copy on ${replica.node}`,
     reason: noCopyReason,
-    remedy: `${oldOn === undefined ? "Provide" : "Delete its old copies with davit volume prune, provide"} another node on which its services can run, or remove x-davit.copies.`,
+    remedy: `${oldOn === undefined ? "Provide" : "If its old copies have no writes that you need, delete them with davit volume prune. Or provide"} another node on which its services can run, or remove x-davit.copies.`,
   };
 }
 

@@ -83,6 +83,12 @@ function isPlacedOnLeftover(
   );
 }
 
+/** Whether a new volume has started on another node than the one with the data that `volume rm --keep-data` has left. */
+function hasPassedOverData({ nodeIds, staleNodeIds = [], lineage }: VolumePin, copies: readonly DataCopy[]): boolean {
+  const isUnlisted = ({ nodeId }: DataCopy): boolean => !nodeIds.includes(nodeId) && !staleNodeIds.includes(nodeId);
+  return lineage === undefined && copies.some((copy) => copy.history?.role === "primary" && isUnlisted(copy));
+}
+
 function withoutConflict({ conflict: _conflict, ...pin }: VolumePin): VolumePin {
   return pin;
 }
@@ -137,7 +143,12 @@ function applyChoice(
   if (choice.kind === "use") {
     const { nodeId } = choice;
     const next = repin(pin, nodeId, newId(), lineages);
-    if (deepEqual(pin.nodeIds, [nodeId])) return { ...withoutConflict(pin), lineage: next.lineage };
+    if (deepEqual(pin.nodeIds, [nodeId]))
+      return {
+        ...withoutConflict(pin),
+        lineage: next.lineage,
+        ...(hasPassedOverData(pin, copies) && { isForgotten: true }),
+      };
     stopTasksOnOtherNodes(state, changeSet, volume, nodeId, nowMs);
     const message = `volume ${volume.name} is used on ${nodeName(state, nodeId)}, which has its newest data`;
     changeSet.event({ type: "volume.located", subject, message });

@@ -184,3 +184,18 @@ test("on a real disk, moving a volume's data folder preserves the folder's ident
   await disk.deleteRetiredData(other);
   expect(readdirSync(join(root, "other"))).toEqual([]);
 });
+
+test("a node records when a task has stopped using a volume, but does not change the time of a second copy", async () => {
+  let nowMs = 1_000;
+  const node = new VolumeNode("n1", { nowMs: () => nowMs });
+  const usedAtMs = async (): Promise<number | undefined> => {
+    await node.store.releaseTask([{ name: "data" } as VolumeAssignment]);
+    return (await node.store.list())[0]?.history?.usedAtMs;
+  };
+  await copy(node, ["a"]);
+  expect(await usedAtMs()).toBe(5);
+  await admit(node, SECOND);
+  await node.store.list();
+  nowMs = 9_000;
+  expect(await usedAtMs()).toBe(9_000);
+});

@@ -68,7 +68,7 @@ class Scenario {
       restic: {
         requireInstalled: () => Promise.reject(new Error("restic is not installed")),
         create: async ({ repository }) => {
-          if (repository.kind === "directory") this.repositories.add(repository.path);
+          if ("path" in repository) this.repositories.add(repository.path);
         },
         backUp: async ({ secrets }, { keep, refuseIfEmpty, minBytesForRetention, minUnchangedFiles = 0 }) => {
           this.snapshots.push({ id: `a${this.snapshots.length}`, atMs: this.clock.nowMs(), bytes: 5 });
@@ -92,7 +92,7 @@ class Scenario {
           return "aa";
         },
         snapshots: async ({ repository }) => {
-          if (repository.kind === "directory" && this.repositories.has(repository.path)) return this.snapshots;
+          if ("path" in repository && this.repositories.has(repository.path)) return this.snapshots;
           throw new Error(this.listingError);
         },
         verify: async () => ({ files: 1, bytes: 5 }),
@@ -394,4 +394,31 @@ test("a listing of backups that may not install restic fails on a node without i
   await story.backUp();
   await expect(story.list(false)).rejects.toThrow("restic is not installed");
   expect(await story.list(true)).toHaveLength(1);
+});
+
+test("a volume's first backup to a node fails if the backups of another volume are gone from that folder, unless it is forced", async () => {
+  const story = new Scenario([]);
+  const { shop, worldOf } = story;
+  const repository = "n2:/srv/backups";
+  expect(await story.backUp({ repository })).toBe("");
+  shop.run(deployStack(stackOf("wiki", [serviceOf("wiki", "db", { replicas: 1, volume: "pages" })])));
+  shop.settle();
+  story.repositories.clear();
+  shop.run(backUpVolume({ ref: "pages", repository, worldOf }));
+  await story.run();
+  expect(story.context.events.at(-1)?.message).toContain("no longer has the backups of data");
+  expect(story.repositories.size).toBe(0);
+  shop.run(backUpVolume({ ref: "pages", repository, force: true, worldOf }));
+  await story.run();
+  expect(story.context.events.at(-1)?.type).toBe("volume.backed_up");
+});
+
+test.each([
+  ["n1:/srv", true],
+  ["/srv", true],
+  ["n2:/srv", false],
+])("a backup to %s says whether it is on the volume's own node: %s", async (repository, isOnOwnNode) => {
+  const story = new Scenario([]);
+  await story.backUp({ repository });
+  expect(story.context.events.at(-1)?.message.includes("both are lost with that node")).toBe(isOnOwnNode);
 });

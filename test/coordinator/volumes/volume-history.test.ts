@@ -417,3 +417,14 @@ test("volume data that is pending deletion on one node does not conflict with a 
   expect(cluster.view()).toMatchObject({ nodes: ["n2"] });
   expect(cluster.view().hold).toBeUndefined();
 });
+
+test("a volume that starts empty beside the data that `volume rm --keep-data` has left is marked for `volume prune`", async () => {
+  const cluster = await started();
+  expect(cluster.view().isForgotten).toBeUndefined();
+  await cluster.run(removeService({ ref: "shop_db" }));
+  await cluster.run(removeVolume("data"));
+  cluster.shop.world.availability(asId("n1"), "pause");
+  cluster.shop.deploy();
+  expect(await cluster.write("new")).toEqual(["new"]);
+  expect(cluster.view()).toMatchObject({ nodes: ["n2"], oldOn: ["n1"], isForgotten: true });
+});

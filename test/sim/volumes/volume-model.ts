@@ -47,6 +47,7 @@ export class VolumeModel extends BaseObserver {
         add: (name) => disk.entries.has(name) || disk.put(name, [], { "davit.cluster": CLUSTER_ID }),
       };
       host.admitTask = (volumes) => this.storeOf(host).admitTask(volumes);
+      host.releaseTask = (volumes) => this.storeOf(host).releaseTask(volumes);
     }
   }
 

@@ -70,6 +70,7 @@ export class Host implements NetworkMachine {
   meshAddress = "";
   /** Set by the simulation of volumes, which gives the agent a volume store. */
   admitTask: AgentPorts["admitTask"];
+  releaseTask: AgentPorts["releaseTask"];
   isMemoryLow = false;
   /** Whether the host's firewall drops new connections from its peers. Established ones continue. */
   dropsMeshInput = false;
@@ -234,6 +235,7 @@ export class Host implements NetworkMachine {
         liveContainers: () => new Set(this.engine.running.map(({ id }) => id)),
         watchdog: this.watchdog,
         admitTask: this.admitTask,
+        releaseTask: this.releaseTask,
         portOwners: () => () => undefined,
         containerNetwork: {
           bridgeOptions: async (name) => bridgeOptions(name, "20.10.24", 1_420),

@@ -74,6 +74,8 @@ export type ReconcilerContext = {
   readonly fetchImage?: ExecuteContext["fetchImage"];
   /** Called before a task's container starts. Checks that the task may use its volumes, and records that use. */
   readonly admitTask?: ((volumes: TaskAssignment["volumes"]) => Promise<void>) | undefined;
+  /** Called when a task's container has been stopped. Records the end of that use, and never rejects. */
+  readonly releaseTask?: ((volumes: TaskAssignment["volumes"]) => Promise<void>) | undefined;
   readonly logStore?: LogStore | undefined;
   /** Called when Docker stops responding. No operation is started until `resume`. */
   readonly onEngineLost: (reason: string) => void;
@@ -246,6 +248,7 @@ export class Reconciler {
       },
       operation,
     );
+    if (operation.kind === "stop" && outcome.ok) this.#releaseTask(operation.taskId);
     this.#runningByPool[operation.pool]--;
     this.#operationsBySubject.delete(operation.subject);
     this.#applyOutcome(operation, outcome);
@@ -265,6 +268,12 @@ export class Reconciler {
     await admitTask?.(assignment?.volumes ?? []);
     // The container may have outlived its cgroup in a reboot.
     if (assignment?.leaseMs !== undefined) await fence.guard(taskId);
+  }
+
+  /** The time of the last use is only shown to users, so nothing waits for it to be saved. */
+  #releaseTask(taskId: TaskId | undefined): void {
+    const { assignments, releaseTask } = this.#context;
+    if (taskId !== undefined) void releaseTask?.(assignments.tasks.get(taskId)?.volumes ?? []);
   }
 
   async #withCgroup(request: ContainerRequest): Promise<ContainerRequest> {

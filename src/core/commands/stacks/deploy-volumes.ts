@@ -5,7 +5,7 @@ import type { Service, Volume } from "../../model/records.ts";
 import type { VolumeSpec } from "../../model/service-spec.ts";
 import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
 import { deepEqual } from "../../model/canonical.ts";
-import { nodesWithKeptData } from "../volumes/kept-volumes.ts";
+import { keptDataWarning } from "../volumes/kept-volumes.ts";
 import { checkPerReplicaNames } from "../volumes/per-replica-volumes.ts";
 import {
   describeSettingsChange,
@@ -76,11 +76,8 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
 
 function createVolume(deploy: DeployContext, spec: VolumeSpec): void {
   checkPerReplicaNames(deploy.state, spec);
-  const [keptOn] = spec.external ? [] : nodesWithKeptData(deploy.state, spec.name);
-  if (keptOn !== undefined)
-    deploy.warnings.push(
-      `an earlier volume ${spec.name} was removed without its data, which is still on ${keptOn}. On another node the volume starts empty. To use that data, run davit volume use ${spec.name} --node ${keptOn} after the deployment`,
-    );
+  const warning = spec.external ? undefined : keptDataWarning(deploy.state, spec.name);
+  if (warning !== undefined) deploy.warnings.push(warning);
   const id = deploy.context.newId<"volume">();
   const settingsOwner = ownerOf(spec) === undefined && hasBackupOrReplica(spec) ? { settingsStack: deploy.stack } : {};
   deploy.changeSet.create("volume", { ...spec, ...settingsOwner, id, createdAtMs: deploy.context.nowMs });
@@ -163,12 +160,14 @@ export function removeStackVolume(deploy: DeployContext, volume: Volume): readon
     deploy.context.nowMs,
   );
   for (const change of changes) deploy.changeSet.change(change);
+  const isExpired = (volume.expiresAtMs ?? Infinity) <= deploy.context.nowMs;
+  const exception = isExpired ? ", unless that Docker volume existed before the preview" : "";
   addStepWithEvent(
     deploy,
     "remove",
     "volume",
     volume,
-    deletingNodeNames.length === 0 ? "" : `its data on ${deletingNodeNames.join(", ")} is deleted`,
+    deletingNodeNames.length === 0 ? "" : `its data on ${deletingNodeNames.join(", ")} is deleted${exception}`,
   );
   return outdatedNodeNames.map(
     (node) =>

@@ -1,5 +1,6 @@
 // Collects the warnings for a deployment that is valid but may surprise the user. Pure.
 
+import { keptReplicaDataWarnings } from "../volumes/kept-volumes.ts";
 import { backupObstacles } from "../../facts/backup-obstacles.ts";
 import { declaredName, volumesWithData } from "../../facts/per-replica-volumes.ts";
 import { isPresent, serviceNameOf, taskLeaseMs, templateOf } from "../../facts/tasks.ts";
@@ -33,6 +34,9 @@ export function serviceWarnings(state: State, services: readonly ServiceSpec[]):
     ...placementWarnings(state, services),
     ...services.flatMap((service) => sharedVolumeWarning(service) ?? []),
     ...services.flatMap((service) => retainedDataNote(service, state.volume.values()) ?? []),
+    ...services.flatMap((service) =>
+      service.mode.kind === "replicated" ? keptReplicaDataWarnings(state, service, service.mode.replicas) : [],
+    ),
     ...services.flatMap((service) => unleasedTasksWarning(state, service) ?? []),
   ];
 }

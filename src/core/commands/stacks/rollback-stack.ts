@@ -53,7 +53,7 @@ export function rollbackStack(name: string): Command<DeployResult> {
 }
 
 /** Warns of each path at which the earlier version mounts another volume, whose data may be outdated. */
-function exchangedVolumeWarnings(current: ServiceSpec, target: ServiceSpec): readonly string[] {
+export function exchangedVolumeWarnings(current: ServiceSpec, target: ServiceSpec): readonly string[] {
   return current.template.container.mounts.flatMap((mount) => {
     const earlier = target.template.container.mounts.find((candidate) => candidate.target === mount.target);
     if (mount.kind !== "volume" || earlier?.kind !== "volume" || earlier.volume === mount.volume) return [];

@@ -1,12 +1,14 @@
 // Remembers the volumes that were removed without their data. A later volume with the same name gets that data if its
-// task is placed on the same node, and otherwise starts empty, so a deployment must say so. Pure.
+// task is placed on the same node, and otherwise starts empty, so deploying and scaling must say so. Pure.
 
 import { clusterOf } from "../../facts/nodes.ts";
+import { mountedName } from "../../facts/per-replica-volumes.ts";
 import type { Change, Volume } from "../../model/records.ts";
+import type { ServiceSpec } from "../../model/service-spec.ts";
 import type { KeptVolume } from "../../model/volume-pin.ts";
 import type { State } from "../../model/world.ts";
 import { type Inventories, isAbsent } from "../../volume-history/inventory.ts";
-import { nodeName } from "./volume-deletions.ts";
+import { nodeName, volumeExists } from "./volume-deletions.ts";
 
 /** Call it with the state from before the removal of the volumes. */
 export function recordKeptVolumes(state: State, volumes: readonly Volume[]): readonly Change[] {
@@ -36,4 +38,25 @@ export function nodesWithKeptData(state: State, name: string): readonly string[]
     [kept.name, kept.name.replace(/\.\d+$/, "")].includes(name),
   );
   return [...new Set(matches.flatMap(({ nodeIds }) => nodeIds))].map((id) => nodeName(state, id));
+}
+
+/** Returns the warning for a new volume whose name has kept data, or undefined if there is none. */
+export function keptDataWarning(state: State, name: string): string | undefined {
+  const [cluster] = state.cluster.values();
+  const [nodeId] = cluster?.keptVolumes?.find((kept) => kept.name === name)?.nodeIds ?? [];
+  if (nodeId === undefined || volumeExists(state, name)) return undefined;
+  const node = nodeName(state, nodeId);
+  return `an earlier volume ${name} was removed without its data, which is still on ${node}. On another node the volume starts empty. To use that data, run davit volume use ${name} --node ${node} once the service has started`;
+}
+
+/** Returns the warnings for the per-replica volumes that the service creates with this number of replicas. */
+export function keptReplicaDataWarnings(state: State, { template }: ServiceSpec, replicas: number): readonly string[] {
+  const [cluster] = state.cluster.values();
+  return (cluster?.keptVolumes ?? []).flatMap(({ name }) => {
+    const slot = Number(/\.(\d+)$/.exec(name)?.[1]);
+    const isNeeded = template.container.mounts.some(
+      (mount) => mount.kind === "volume" && mount.perReplica && slot <= replicas && mountedName(mount, slot) === name,
+    );
+    return isNeeded ? (keptDataWarning(state, name) ?? []) : [];
+  });
 }

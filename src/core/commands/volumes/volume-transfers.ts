@@ -125,9 +125,17 @@ function chooseTargetNode(
   const volumeIds = volumes.map(({ id }) => id);
   // Never choose a node with stale data automatically: that data may contain writes that exist nowhere else.
   const staleNodeIds = volumes.flatMap((volume) => staleDataNodesOf(world.state, volume));
-  const placement = bestNodeFor(world, nowMs, volumeIds, from.id, (id) =>
-    staleNodeIds.includes(id) ? OLD_COPY_REASON : unsuitableNodes?.get(id),
+  const exclusionOf = (id: NodeId): string | undefined =>
+    staleNodeIds.includes(id) ? OLD_COPY_REASON : unsuitableNodes?.get(id);
+  // The node with the volumes' backups is the last choice, because one disk failure would then destroy both.
+  const hasBackups = (id: NodeId): boolean =>
+    volumes.some(({ id: volumeId, backup }) =>
+      (backup ?? world.state.volumeBackup.get(volumeId))?.repository?.startsWith(`${nodeName(world.state, id)}:`),
+    );
+  const preferred = bestNodeFor(world, nowMs, volumeIds, from.id, (id) =>
+    hasBackups(id) ? "it has the backups" : exclusionOf(id),
   );
+  const placement = "nodeId" in preferred ? preferred : bestNodeFor(world, nowMs, volumeIds, from.id, exclusionOf);
   const node = "nodeId" in placement ? world.state.node.get(placement.nodeId) : undefined;
   if (node !== undefined) return node;
   throw new DavitError(

@@ -82,6 +82,11 @@ export class VolumeStore {
     }
   }
 
+  /** Call it when a task's container has stopped. Records that the volumes were used until now. Never rejects. */
+  async releaseTask(volumes: readonly VolumeAssignment[]): Promise<void> {
+    for (const { name } of volumes) await this.#recordUse(name);
+  }
+
   /** Returns the new history. Rejects with `conflict` if the volume is gone, or if it may not become the primary data. */
   async assignRole(request: AssignRoleRequest): Promise<DataHistory> {
     const history = await this.#assignRole(request);
@@ -215,7 +220,8 @@ export class VolumeStore {
   async #recordUse(name: string): Promise<void> {
     await this.#locked(name, async () => {
       const opened = await this.#open(name);
-      if (opened?.history === undefined) return;
+      // The time of a replica says when it was copied.
+      if (opened?.history === undefined || opened.history.role === "replica") return;
       const { volume, history, ...data } = opened;
       await this.#files.write(volume, { ...data, history: { ...history, usedAtMs: this.#input.clock.nowMs() } });
     }).catch(() => undefined);
