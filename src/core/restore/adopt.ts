@@ -4,7 +4,7 @@
 
 import { previewExpiries } from "../commands/stacks/previews.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
-import { leasedTasks, serviceNameOf } from "../facts/tasks.ts";
+import { leasedTasks, serviceNameOf, hasTerminated } from "../facts/tasks.ts";
 import type { Change, Task } from "../model/records.ts";
 import type { MeshNode, RoutesSection } from "../model/routes.ts";
 import { withoutSleep } from "../model/scale.ts";
@@ -41,6 +41,7 @@ export function adopt(backup: State, reports: NodeReports, context: AdoptionCont
     const allTasks = reportedTasks.filter(({ assignment }) => assignment.serviceId === id);
     adoptService(draft, id, { newerTasks: tasks, allTasks }, routes);
   }
+  resetAttempts(draft, reports);
   stopSupersededServices(draft, backup, reportedTasks);
   cancelRuns(draft, backup, endedTasks);
   cancelDeletions(draft, backup);
@@ -72,6 +73,18 @@ function tasksEndedSinceBackup(
     if (!reports.has(task.nodeId)) return false;
     return task.desired === "running" ? !runningIds.has(task.id) : !assignedIds.has(task.id);
   });
+}
+
+/**
+ * Lets the next report replace the status of each task on a node that has not answered. The node may have forgotten the
+ * task since the backup. It then counts attempts from 1 again, and its reports would be dropped as outdated.
+ */
+function resetAttempts(draft: AdoptionDraft, reports: NodeReports): void {
+  for (const { id, nodeId } of draft.state.task.values()) {
+    const status = draft.state.taskStatus.get(id);
+    if (nodeId === undefined || reports.has(nodeId) || status === undefined || hasTerminated(status)) continue;
+    draft.apply({ op: "put", kind: "taskStatus", record: { ...status, attempt: 0 } });
+  }
 }
 
 /**

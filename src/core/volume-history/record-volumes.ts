@@ -2,14 +2,17 @@
 // created after the backup from which the coordinator was restored. The other is the old data that a node kept when a
 // volume's data was replaced. Pure.
 
+import { putPin } from "../commands/volumes/node-data.ts";
 import { recordReplacedData } from "../commands/volumes/replaced-data.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
+import { isMountedGlobally } from "../commands/volumes/volume-users.ts";
 import { clusterOf } from "../facts/nodes.ts";
+import { hasHistory } from "../facts/volume-holds.ts";
 import { IMAGE_VOLUME_PREFIX } from "../model/mounts.ts";
 import type { Node, Volume } from "../model/records.ts";
 import { parseStagingName } from "../model/staging-volume.ts";
 import type { StoredVolume } from "../protocol/volume-store-calls.ts";
-import { isAbsent } from "./inventory.ts";
+import { copiesOf, isAbsent } from "./inventory.ts";
 import type { Review } from "./review-volume.ts";
 
 /**
@@ -61,6 +64,22 @@ export function recordUnknownVolumes(review: Review, nodes: readonly Node[]): re
     );
   }
   return created;
+}
+
+/**
+ * Records the data that these nodes have reported while a restored coordinator still waits for other nodes, if no pin
+ * says where its volume is. If that data is deleted during the wait, it then counts as gone, and its service does not
+ * start with an empty volume. The last answer still decides which copy is the newest.
+ */
+export function recordEarlyAnswers(review: Review, nodes: readonly Node[]): void {
+  const { state, inventories, changeSet } = review;
+  for (const volume of [...state.volume.values(), ...recordUnknownVolumes(review, nodes)]) {
+    const { id, name } = volume;
+    if (state.volumePin.has(id) || state.volumeDeletion.has(name) || !hasHistory(volume)) continue;
+    const { nodeId, history } = copiesOf(inventories, name).find((copy) => copy.history?.role === "primary") ?? {};
+    if (nodeId === undefined || history === undefined || isMountedGlobally(state, volume)) continue;
+    changeSet.change(putPin({ id, nodeIds: [nodeId], createdOnNodeIds: [nodeId], lineage: history.lineage }));
+  }
 }
 
 /** Records replaced data, so that users can list it, bring it back and prune it. */

@@ -13,7 +13,12 @@ import type { UncheckedHost } from "../model/volume-pin.ts";
 import type { VolumeReplica } from "../model/volume-replica.ts";
 import type { State } from "../model/world.ts";
 import { type Inventories, isAbsent } from "./inventory.ts";
-import { recordReplacedVolumes, recordUnknownVolumes, removeLostReplacedVolumes } from "./record-volumes.ts";
+import {
+  recordEarlyAnswers,
+  recordReplacedVolumes,
+  recordUnknownVolumes,
+  removeLostReplacedVolumes,
+} from "./record-volumes.ts";
 import { type Review, reviewVolume } from "./review-volume.ts";
 
 export function reviewInventories(
@@ -42,11 +47,12 @@ export function reviewInventories(
   const stillAwaited = silentNodes.filter(
     ({ id, confirmedDeadAtMs }) => confirmedDeadAtMs === undefined || formerlyDeadNodeIds.includes(id),
   );
+  const answeredNodes = nodes.filter(({ id }) => inventories.has(id));
   if (isAfterRestore && stillAwaited.length > 0) {
+    recordEarlyAnswers({ state, inventories, changeSet, nowMs, newId, unknownNodes: [] }, answeredNodes);
     putCluster({ ...clusterOf(state), awaitedNodes: stillAwaited.map(({ name }) => name).sort() });
     return changeSet.finish(undefined);
   }
-  const answeredNodes = nodes.filter(({ id }) => inventories.has(id));
   const stillUnchecked: readonly UncheckedHost[] = [
     ...uncheckedHosts.filter((host) => !answeredNodes.some((node) => isHost(node, host))),
     ...(isAfterRestore ? silentNodes.map(({ name, address }) => ({ name, host: address.host })) : []),

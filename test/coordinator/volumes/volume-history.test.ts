@@ -428,3 +428,16 @@ test("a volume that starts empty beside the data that `volume rm --keep-data` ha
   expect(await cluster.write("new")).toEqual(["new"]);
   expect(cluster.view()).toMatchObject({ nodes: ["n2"], oldOn: ["n1"], isForgotten: true });
 });
+
+test("a volume that is deleted while a restored coordinator waits for another node counts as gone", async () => {
+  const cluster = await started();
+  const backup = cluster.backUp();
+  backup.volumePin.clear();
+  cluster.setReady("n2", false);
+  await cluster.restore(backup);
+  cluster.disk("n1").entries.delete("data");
+  await cluster.wait(RENEWAL_TURN_MS);
+  cluster.setReady("n2", true);
+  await cluster.wait();
+  expect(cluster.view()).toMatchObject({ nodes: ["n1"], isMissing: true });
+});

@@ -2,6 +2,7 @@
 // the planner must reach a steady state.
 
 import { describe, expect, test } from "vitest";
+import { mergeStatus } from "../../../src/core/assignments/merge-status.ts";
 import type { Command } from "../../../src/core/commands/command.ts";
 import { updateNode } from "../../../src/core/commands/nodes.ts";
 import { removeService } from "../../../src/core/commands/services.ts";
@@ -54,6 +55,18 @@ describe("a coordinator that starts from a backup", () => {
     expect(restored(now, backup, [silent]).notes).toContain(
       `make sure that the previous coordinator is off. Otherwise db can run twice despite on_lease_lost: stop, because ${silent} did not answer`,
     );
+  });
+
+  test("a restored coordinator accepts the first attempt of a task from a node that had not answered, although the backup has a later one", () => {
+    const now = clusterOf(1);
+    now.deploy("web", REPLICATED(1), template());
+    now.run(20_000);
+    const [{ id } = expect.fail("no task")] = now.running("web");
+    const report = now.state.taskStatus.get(id) ?? expect.fail("no status");
+    now.status(id, { attempt: 3, state: "failed" });
+    const backup = copyState(now.state);
+    applyChanges(backup, restored(now, backup, ["n1"]).changes);
+    expect(mergeStatus(backup.taskStatus.get(id), report)).toEqual(report);
   });
 
   test("a restored coordinator adopts replicas that were added after the backup, and updates the replica count", () => {

@@ -173,9 +173,17 @@ export class DataChecks extends BaseObserver {
     const disk = this.#model.diskOf(host);
     const [writes = [], current] = [disk.writesOf(name), this.#current.get(name)];
     if (current?.writes === writes) this.#current.set(name, { ...current, isDestroyed: true });
+    if (current?.writes === writes && this.#isUnknownAfterRestore(name)) this.userChose(name);
     disk.entries.delete(name);
     this.#model.deletedVolumes.add(`${host.name} ${name}`);
     this.#release(writes);
+  }
+
+  /** Whether a restored coordinator still waits for nodes, and none has told it of the volume's data yet. */
+  #isUnknownAfterRestore(name: string): boolean {
+    const { cluster, volume, volumePin } = this.#cluster.state;
+    const isWaiting = [...cluster.values()].some(({ awaitedNodes }) => awaitedNodes !== undefined);
+    return isWaiting && ![...volume.values()].some((one) => one.name === name && volumePin.has(one.id));
   }
 
   /** Deletes a volume's files as `rm -rf` in its container would. If it regrows quickly, its backups may push out older ones. */

@@ -3,12 +3,13 @@
 // on the lost node remains as stale data and is never reused automatically. Pure.
 
 import { isLost } from "../../facts/nodes.ts";
+import { canMountTogether } from "../../facts/per-replica-volumes.ts";
 import { formatSpan } from "../../facts/rollouts.ts";
 import { hasReleasedResources, taskReplacementDelayMs } from "../../facts/tasks.ts";
 import { checkNotOnHold, volumeHold } from "../../facts/volume-holds.ts";
 import { volumeReplicaOf, primaryNodeOf, replicationLagMs, staleDataNodesOf } from "../../facts/volume-replicas.ts";
 import { DavitError } from "../../model/errors.ts";
-import type { NodeId } from "../../model/ids.ts";
+import type { NodeId, VolumeId } from "../../model/ids.ts";
 import type { Volume } from "../../model/records.ts";
 import type { VolumeReplica } from "../../model/volume-replica.ts";
 import type { State, World } from "../../model/world.ts";
@@ -18,6 +19,7 @@ import { ChangeSet } from "../change-set.ts";
 import { putPin, repin } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { nodeName } from "./volume-deletions.ts";
+import { mountsVolume } from "./volume-users.ts";
 import { stopTasksOnOtherNodes } from "./volumes.ts";
 
 /**
@@ -55,7 +57,9 @@ export function promoteVolumeReplica(
       throw new DavitError("conflict", `${prefix}: ${nodeName(state, primaryNodeId)} answers, and has newer data`, {
         hint: `to use the other node: davit volume move ${volume.name} ${nodeName(state, replica.nodeId)}`,
       });
-    const blocker = promotionBlocker(world, replica, nowMs);
+    // Another volume of the services may be on another node. That must not leave an empty volume as the only way out:
+    // the user can bring the two together afterwards.
+    const blocker = promotionBlocker(world, replica, nowMs, mountedTogether(state, volume));
     if (blocker !== undefined)
       throw new DavitError("unavailable", `${prefix}: ${blocker}`, { hint: "see davit node ls" });
     return { ...promote(state, replica, nowMs), result: volume };
@@ -64,12 +68,13 @@ export function promoteVolumeReplica(
 
 /**
  * Returns why the replica cannot be promoted now, or undefined. `stagedAtMs` is set while newly synced data is being
- * swapped in.
+ * swapped in. The services need not find the volumes in `ignoredVolumeIds` on the replica's node.
  */
 function promotionBlocker(
   world: World,
   { nodeId, volumeIds, stagedAtMs }: VolumeReplica,
   nowMs: number,
+  ignoredVolumeIds: readonly VolumeId[] = [],
 ): string | undefined {
   const name = nodeName(world.state, nodeId);
   if (world.presence.get(nodeId) !== "ready") return `${name} does not answer`;
@@ -79,7 +84,17 @@ function promotionBlocker(
     .find(Boolean);
   if (volumeBlocker !== undefined) return volumeBlocker.reason;
   if (stagedAtMs !== undefined) return `it is being replaced by a newer copy on ${name}: try again in a moment`;
-  return targetNodeProblem(world, nowMs, volumeIds, nodeId);
+  return targetNodeProblem(world, nowMs, [...new Set([...volumeIds, ...ignoredVolumeIds])], nodeId);
+}
+
+/** Returns the volumes that a task mounts together with this one. */
+function mountedTogether(state: State, volume: Volume): readonly VolumeId[] {
+  const services = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
+  return [...state.volume.values()]
+    .filter(
+      (other) => canMountTogether(volume, other) && services.some((service) => mountsVolume(state, service, other)),
+    )
+    .map(({ id }) => id);
 }
 
 /**

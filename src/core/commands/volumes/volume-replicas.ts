@@ -15,6 +15,7 @@ import type { State, World } from "../../model/world.ts";
 import { bestNodeFor } from "../../place/volume-move.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
+import { mountsVolume } from "./volume-users.ts";
 import { putPin } from "./node-data.ts";
 import { FIRST_PROTOCOL_WITH_COMMANDS } from "./volume-deletions.ts";
 import { MAX_FAILED_TRIES, volumeGroupOf } from "./volume-transfers.ts";
@@ -52,12 +53,26 @@ export function planVolumeReplicas(world: World, nowMs: number): readonly Change
       !createdOnNodeIds.includes(primaryNodeId)
     )
       continue;
-    if (!state.node.has(primaryNodeId) || !canSyncFrom(state, volume)) continue;
-    const volumes = volumeGroupOf(state, volume, primaryNodeId);
+    const volumes = replicaGroupOf(state, volume, primaryNodeId);
+    if (!state.node.has(primaryNodeId) || !volumes.every((member) => canSyncFrom(state, member))) continue;
     for (const { id } of volumes) plannedIds.add(id);
     changes.push(...planReplica(world, nowMs, volumes, primaryNodeId));
   }
-  return changes;
+  // If a replica is split, both parts delete its record, and one of them writes a new one under the same ID.
+  return [...changes.filter(({ op }) => op === "delete"), ...changes.filter(({ op }) => op !== "delete")];
+}
+
+/**
+ * Returns the volumes that are copied together with this one, sorted by name. Volumes that no service mounts stay in
+ * their replica, so that it is still complete when their stack is deployed again.
+ */
+function replicaGroupOf(state: State, volume: Volume, primaryNodeId: NodeId): readonly Volume[] {
+  const isUnused = (member: Volume): boolean =>
+    ![...state.service.values()].some((service) => mountsVolume(state, service, member));
+  if (!isUnused(volume)) return volumeGroupOf(state, volume, primaryNodeId);
+  return (volumeReplicaOf(state, volume.id)?.volumeIds ?? [volume.id])
+    .flatMap((id) => state.volume.get(id) ?? [])
+    .filter((member) => isUnused(member) && state.volumePin.get(member.id)?.nodeIds.includes(primaryNodeId));
 }
 
 /**
@@ -96,6 +111,10 @@ function planReplica(
   const { state } = world;
   const volumeIds = volumes.map(({ id }) => id);
   const [id] = volumeIds;
+  // There are several records if a service has begun to mount volumes that were copied separately.
+  const records = [...state.volumeReplica.values()].filter((record) =>
+    record.volumeIds.some((volumeId) => volumeIds.includes(volumeId)),
+  );
   const existing = volumeIds.flatMap((volumeId) => volumeReplicaOf(state, volumeId) ?? [])[0];
   if (id === undefined) return [];
   const node = existing?.nodeId === primaryNodeId ? undefined : state.node.get(existing?.nodeId ?? "");
@@ -103,12 +122,12 @@ function planReplica(
   const isDiskFull = (nodeId: NodeId): boolean => fullNodeIds?.includes(nodeId) === true;
   const assignReplicaTo = (nodeId: NodeId): readonly Change[] =>
     existing?.nodeId === nodeId && deepEqual(existing.volumeIds, volumeIds)
-      ? []
+      ? deletions.filter((deletion) => deletion.id !== existing.id)
       : [
           ...deletions,
           { op: "put", kind: "volumeReplica", record: { id, volumeIds, nodeId, ...(fullNodeIds && { fullNodeIds }) } },
         ];
-  const deletions = existing === undefined ? [] : [{ op: "delete", kind: "volumeReplica", id: existing.id } as const];
+  const deletions = records.map((record) => ({ op: "delete", kind: "volumeReplica", id: record.id }) as const);
   if (existing?.isAbandoned === true) return deletions;
   // No task can start on a draining or dead node, so a replica there could not be promoted.
   const isDrainingOrDead = node?.availability === "drain" || node?.confirmedDeadAtMs !== undefined;

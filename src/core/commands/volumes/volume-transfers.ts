@@ -332,7 +332,7 @@ export function nextTransferAction({ state, presence }: World, transfer: VolumeT
   const isStillOnSource = (id: VolumeId): boolean =>
     from === undefined || state.volumePin.get(id)?.nodeIds.includes(from) === true;
   if (volumeIds.some((id) => !state.volume.has(id))) return { kind: "end", reason: "ended: the volume was removed" };
-  if (!state.node.has(to)) return { kind: "end", reason: "ended: the node was removed" };
+  if (!state.node.has(to) || !state.node.has(from ?? to)) return { kind: "end", reason: "ended: the node was removed" };
   if (!volumeIds.every(isStillOnSource)) return { kind: "end", reason: "ended: the data was given up" };
   if (from === undefined && volumeIds.some((id) => isUsedElsewhere(state, id, transfer)))
     return { kind: "end", reason: "ended: the volume has changed to another node" };

@@ -143,3 +143,10 @@ test("imported data replaces the data of a volume while its service is stopped",
   shop.run(endTransfer(transfer.id, "twice"));
   expect(shop.place).toBe(shop.dataNode);
 });
+
+test("a volume move ends when its source node is removed", () => {
+  const shop = new Shop();
+  startMove(shop);
+  shop.remove(shop.dataNode);
+  expect(stage(shop)).toBe("end");
+});
