@@ -238,7 +238,7 @@ test("`volume prune` warns if a volume's outdated copy is much larger than the c
   const { backend, client } = await serveShop();
   const cli = new Harness({ client, answers: ["n"] });
   backend.sizeOf = (node) => (node === "n1" ? 4_096 : 90_000);
-  await cli.run("volume", "prune");
+  await cli.run("volume", "prune", "--force");
   expect(cli.stdout).toContain("warning: the current data of shop_data has only 4.0 KiB");
   backend.volumeSizes = async () => new Map();
   backend.goneVolumes = ["shop_data"];
