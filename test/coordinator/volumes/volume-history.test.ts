@@ -431,8 +431,7 @@ test("a volume that starts empty beside the data that `volume rm --keep-data` ha
 
 test("a volume that is deleted while a restored coordinator waits for another node counts as gone", async () => {
   const cluster = await started();
-  const backup = cluster.backUp();
-  backup.volumePin.clear();
+  const backup = { ...cluster.backUp(), volumePin: new Map() };
   cluster.setReady("n2", false);
   await cluster.restore(backup);
   cluster.disk("n1").entries.delete("data");
