@@ -3,6 +3,7 @@
 // swapping it into place. `VolumeReplicaController` executes the steps, and `promoteVolumeReplica` handles failover.
 // Pure.
 
+import { isLost } from "../../facts/nodes.ts";
 import { volumeHold } from "../../facts/volume-holds.ts";
 import { OLD_COPY_REASON, volumeReplicaOf, primaryNodeOf, staleDataNodesOf } from "../../facts/volume-replicas.ts";
 import { NO_SPACE_REASON, transferOf } from "../../facts/volume-transfers.ts";
@@ -131,7 +132,10 @@ function planReplica(
   if (existing?.isAbandoned === true) return deletions;
   // No task can start on a draining or dead node, so a replica there could not be promoted.
   const isDrainingOrDead = node?.availability === "drain" || node?.confirmedDeadAtMs !== undefined;
-  if (node !== undefined && !isDrainingOrDead && !isDiskFull(node.id))
+  // A lost node keeps a complete replica for its return, but a first copy must not wait for it.
+  const isStuck =
+    node !== undefined && isLost(world, node.id) && (existing?.snapshotAtMs ?? existing?.stagedAtMs) === undefined;
+  if (node !== undefined && !isDrainingOrDead && !isStuck && !isDiskFull(node.id))
     return [...assignReplicaTo(node.id), ...setNoReplicaReason(state, volumeIds, undefined)];
   // Drop an existing replica only while the primary node is connected, so that a new replica can be made.
   if (node !== undefined && world.presence.get(primaryNodeId) !== "ready") return [];

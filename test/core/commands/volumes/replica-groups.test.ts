@@ -60,3 +60,12 @@ test("a second copy can be promoted although the service's other volume is on an
   shop.run(promoteVolumeReplica("logs", (current) => ({ ...shop.world.world(), state: current })));
   expect([data, logs].map((id) => state.volumePin.get(id)?.nodeIds)).toEqual([[N2], [N3]]);
 });
+test.each([
+  [{}, N3],
+  [{ snapshotAtMs: 5 }, N2],
+])("a second copy on a lost node changes to another node only if it is not complete (%j)", (fields, nodeId) => {
+  const { shop, state, data, logs, plan } = twoVolumes();
+  state.volumeReplica.set(data, { id: data, volumeIds: [data, logs], nodeId: N2, ...fields });
+  shop.world.lose(N2);
+  expect(plan()).toMatchObject([{ nodeId }]);
+});
