@@ -54,6 +54,7 @@ export function tokenView(token: UserToken, lastUsedMs: number | undefined): Tok
     name: token.name,
     role: token.role,
     ...optionalField("stack", token.stack),
+    ...optionalField("confined", token.confined),
     createdAt: iso(token.createdAtMs),
     expiresAt: iso(token.expiresAtMs),
     ...optionalField("revokedAt", token.revokedAtMs === undefined ? undefined : iso(token.revokedAtMs)),

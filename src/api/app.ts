@@ -3,17 +3,19 @@
 
 import { OpenAPIHono } from "@hono/zod-openapi";
 import packageJson from "../../package.json" with { type: "json" };
-import { scopesOfRole } from "../auth/roles.ts";
+import { scopesOfToken } from "../auth/roles.ts";
 import { UserTokenCache, invalidTokenError } from "../auth/user-tokens.ts";
 import { type Contract, ENDPOINTS } from "../contract/api.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { accessHandlers } from "./access.ts";
 import type { Backend } from "./backend.ts";
 import { bindEndpoint, type Handlers } from "./bind.ts";
+import { handlersByCaller } from "./confined/handlers.ts";
 import type { Actor, ApiContext, ApiEnv } from "./context.ts";
 import { dashboardHandlers } from "./dashboard.ts";
 import { generateOpenApiDocument } from "./openapi.ts";
 import { asDavitError, problemResponse } from "./errors.ts";
+import { grantHandlers } from "./grants.ts";
 import { checkHost } from "./host-check.ts";
 import { imageHandlers } from "./images.ts";
 import { ingressHandlers } from "./ingress.ts";
@@ -81,9 +83,11 @@ export function createApi(backend: Backend, options: ApiOptions): ApiApp {
     ),
   );
   addAuthAndLimits(app, deps);
-  const handlers = createHandlers(deps);
+  const handlersOf = handlersByCaller(deps, createHandlers);
   for (const [name, endpoint] of ENDPOINTS)
-    bindEndpoint({ app, cache, deps }, name, endpoint, handlers[endpoint.route as keyof typeof handlers] as never);
+    bindEndpoint({ app, cache, deps }, name, endpoint, (input) =>
+      handlersOf(input.actor)[endpoint.route as keyof Handlers<Contract>](input as never),
+    );
   serveOpenApiDocument(app, options.version ?? packageJson.version);
   return { fetch: (request, bindings) => app.fetch(request, bindings) };
 }
@@ -104,6 +108,7 @@ function createHandlers(deps: ApiDependencies): Handlers<Contract> {
     ...limitHandlers(deps),
     ...stackHandlers(deps),
     ...accessHandlers(deps),
+    ...grantHandlers(deps),
     ...ingressHandlers(deps),
     ...dashboardHandlers(deps),
     ...volumeHandlers(deps),
@@ -169,7 +174,7 @@ async function authenticate(
   // Adds a suffix to a token named "socket", so that the audit log does not confuse it with the socket's owner. Token
   // names cannot contain parentheses, so the suffix is unambiguous.
   const name = record.name === SOCKET_OWNER.name ? `${record.name} (token)` : record.name;
-  return { id: record.id, name, scopes: scopesOfRole(record.role, record.stack) };
+  return { id: record.id, name, scopes: scopesOfToken(record) };
 }
 
 type Issue = { readonly path: readonly PropertyKey[]; readonly message: string };

@@ -5,11 +5,12 @@ import type { OpenAPIHono, z } from "@hono/zod-openapi";
 import type { Next } from "hono";
 import type { Access, AnyEndpoint, ParamsOf } from "../contract/endpoint.ts";
 import type { Infer } from "../contract/infer.ts";
-import { isAllowed, mayDeployAnyStack, roleOfScopes, stackOfScopes } from "../auth/roles.ts";
+import { confinementOfScopes, isAllowed, mayDeployAnyStack, roleOfScopes, stackOfScopes } from "../auth/roles.ts";
 import { auditEntry, type Command, withAudit } from "../core/commands/command.ts";
 import type { IfMatch } from "../core/commands/change-set.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { MutationResult } from "./backend.ts";
+import { confinedRefusalOf } from "./confined/endpoints.ts";
 import type { Actor, ApiContext, ApiEnv } from "./context.ts";
 import { openapiRoute } from "./openapi.ts";
 import { problemResponse } from "./errors.ts";
@@ -60,6 +61,7 @@ export function bindEndpoint(api: BindContext, name: string, endpoint: AnyEndpoi
     const method = c.req.method === "HEAD" ? "GET" : c.req.method;
     if (method !== endpoint.method) return await next();
     checkAccess(api, c, access, name);
+    checkConfinement(api, c, endpoint, name);
     return method === "GET" || endpoint.takes !== undefined ? await next() : await readBodyAndHandle(api.deps, c, next);
   });
   api.app.openapi(route, async (c) => {
@@ -148,6 +150,18 @@ function checkAccess(api: BindContext, c: ApiContext, access: Access, action: st
   if (!allowed) throw auditedForbiddenError(api.deps, actor, action, new URL(c.req.url).pathname);
 }
 
+/** Throws `forbidden` if the caller is confined and the endpoint is closed to such callers. */
+function checkConfinement({ deps }: BindContext, c: ApiContext, { route }: AnyEndpoint, action: string): void {
+  const actor = c.get("actor");
+  const pattern = confinementOfScopes(actor.scopes);
+  const reason = pattern === undefined ? undefined : confinedRefusalOf(route);
+  if (reason === undefined) return;
+  const message = `the token '${actor.name}' is confined to the stack ${pattern}, but ${reason}`;
+  const subject = new URL(c.req.url).pathname;
+  deps.backend.auditRefusal(auditEntry({ actor: actor.name, action, subject, outcome: "refused", message }));
+  throw new DavitError("forbidden", `permission denied: ${message}`, { hint: "ask an admin" });
+}
+
 /**
  * Throws `forbidden` unless the caller may change this stack. `stack` is undefined for an object that belongs to no
  * stack.
@@ -162,6 +176,7 @@ export function requireStackAccess(
   const error = auditedForbiddenError(deps, actor, action, stack ?? "no stack");
   const ownStack = stackOfScopes(actor.scopes);
   if (ownStack === undefined) throw error;
+  const confinedFlag = confinementOfScopes(actor.scopes) === undefined ? "" : " --confined";
   const target = stack === undefined ? "this request names no stack" : `this is ${stack}`;
   throw new DavitError(
     "forbidden",
@@ -170,7 +185,7 @@ export function requireStackAccess(
       hint:
         stack === undefined && action.startsWith("image.")
           ? `add --stack ${ownStack}`
-          : `use another token: davit token create NAME --role deployer${stack === undefined ? "" : ` --stack ${stack}`}`,
+          : `use another token: davit token create NAME --role deployer${stack === undefined ? "" : ` --stack ${stack}${confinedFlag}`}`,
     },
   );
 }

@@ -1,8 +1,9 @@
 // Handles the API endpoints that show and change the limits of stacks and tokens.
 
-import { stackOfScopes } from "../auth/roles.ts";
+import { confinementOfScopes, stackOfScopes } from "../auth/roles.ts";
 import type * as contract from "../contract/limits.ts";
 import { checkLimitScope, limitSettingsOf, setLimits, sizeOfScope } from "../core/commands/limits.ts";
+import { DavitError } from "../core/model/errors.ts";
 import { LIMIT_NAMES, limitOf } from "../core/model/limits.ts";
 import { matchesStack } from "../core/model/stack-name.ts";
 import { type Handlers, mutate } from "./bind.ts";
@@ -11,7 +12,15 @@ import { optionalField } from "./view-helpers.ts";
 
 export function limitHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   return {
-    "GET /v1/limits": ({ query, actor }) => limitsView(deps, query.stack ?? stackOfScopes(actor.scopes)),
+    "GET /v1/limits": ({ query, actor }) => {
+      const pattern = confinementOfScopes(actor.scopes);
+      const scope = query.stack ?? pattern ?? stackOfScopes(actor.scopes);
+      if (pattern === undefined || matchesStack(pattern, scope)) return limitsView(deps, scope);
+      throw new DavitError(
+        "forbidden",
+        `permission denied: the token '${actor.name}' is for the stack ${pattern}, but this is ${scope}`,
+      );
+    },
     "PATCH /v1/limits": async ({ query, body, actor }) => {
       await mutate(deps, actor, "limits.update", setLimits(query.stack, body), query.stack);
       return limitsView(deps, query.stack);

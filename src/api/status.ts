@@ -22,6 +22,7 @@ import { serviceViews } from "./services.ts";
 import { taskView } from "./tasks.ts";
 import { volumeDeletionViews } from "./volumes/volume-views.ts";
 import { volumeViews } from "./volumes/volumes.ts";
+import { matchesStack } from "../core/model/stack-name.ts";
 
 export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   return {
@@ -99,5 +100,5 @@ export function stackLimitOf({ backend }: ApiDependencies, actor: Actor): string
 }
 
 export function isVisible({ subject }: contract.ClusterProblem, stackLimit: string | undefined): boolean {
-  return stackLimit === undefined || subject.stack === stackLimit;
+  return stackLimit === undefined || matchesStack(stackLimit, subject.stack);
 }

@@ -49,7 +49,12 @@ export function systemHandlers(deps: ApiDependencies): Handlers<typeof contract>
         epoch: backend.epoch(),
         revision: backend.revision(),
         addressPool: cluster?.addressPool ?? "",
-        caller: { name: actor.name, role: token?.role ?? "admin", ...optionalField("stack", token?.stack) },
+        caller: {
+          name: actor.name,
+          role: token?.role ?? "admin",
+          ...optionalField("stack", token?.stack),
+          ...optionalField("confined", token?.confined),
+        },
       };
     },
     "GET /v1/audit": async ({ query }) => (await readAudit(deps, query)).map(auditView),

@@ -1,6 +1,9 @@
 // Maps each role to its scopes, and checks whether scopes allow a requested kind of access. Pure.
 
-import type { Role } from "../core/model/records.ts";
+import type { Role, UserToken } from "../core/model/records.ts";
+import { matchesStack } from "../core/model/stack-name.ts";
+
+const CONFINED_PREFIX = "api:confined:";
 
 /** The kinds of access that API routes require. */
 export type ApiScope = "api:read" | "api:deploy" | "api:admin";
@@ -18,12 +21,28 @@ export function scopesOfRole(role: Role, stack?: string): readonly string[] {
 }
 
 /**
+ * Returns the scopes of a token. A confined token has one more than its role. Earlier releases do not know that scope,
+ * so they find that the signed scopes differ from the record's, and refuse the token instead of leaving it unconfined.
+ */
+export function scopesOfToken({ role, stack, confined }: UserToken): readonly string[] {
+  return [...scopesOfRole(role, stack), ...(confined === true ? [`${CONFINED_PREFIX}${stack}`] : [])];
+}
+
+/** Returns the name or pattern of the stacks that these scopes are confined to, if they are. */
+export function confinementOfScopes(scopes: readonly string[]): string | undefined {
+  return scopes.find((scope) => scope.startsWith(CONFINED_PREFIX))?.slice(CONFINED_PREFIX.length);
+}
+
+/**
  * Whether `scopes` include the required access. For `api:deploy` with a stack, a scope restricted to that stack is
  * enough.
  */
 export function isAllowed(scopes: readonly string[], required: ApiScope, stack?: string): boolean {
   if (scopes.includes(required)) return true;
-  return required === "api:deploy" && stack !== undefined && scopes.includes(`api:deploy:${stack}`);
+  if (required !== "api:deploy" || stack === undefined) return false;
+  const pattern = confinementOfScopes(scopes);
+  if (pattern === undefined) return scopes.includes(`api:deploy:${stack}`);
+  return mayDeployAnyStack(scopes) && matchesStack(pattern, stack);
 }
 
 /** Whether these scopes allow deploying at least one stack. Used before the target stack of a request is known. */

@@ -5,7 +5,7 @@ import { DavitError } from "../core/model/errors.ts";
 import type { UserToken } from "../core/model/records.ts";
 import type { Claims, Signer, Verifier } from "../ports/signer.ts";
 import { checkClaims } from "./claims.ts";
-import { scopesOfRole } from "./roles.ts";
+import { scopesOfToken } from "./roles.ts";
 
 export const COORDINATOR_AUDIENCE = "coordinator";
 
@@ -18,7 +18,7 @@ export function issueUserToken(signer: Signer, issuer: string, record: UserToken
     iss: issuer,
     sub: record.name,
     aud: COORDINATOR_AUDIENCE,
-    scope: scopesOfRole(record.role, record.stack).join(" "),
+    scope: scopesOfToken(record).join(" "),
     iat: Math.floor(record.createdAtMs / 1_000),
     exp: Math.ceil(record.expiresAtMs / 1_000),
     jti: record.id,
@@ -67,7 +67,7 @@ export class UserTokenCache {
 export function invalidationReason(record: UserToken | undefined, scopes: string, nowMs: number): string | undefined {
   if (record === undefined || record.revokedAtMs !== undefined) return "was revoked";
   if (record.expiresAtMs <= nowMs) return "has expired";
-  return scopes === scopesOfRole(record.role, record.stack).join(" ") ? undefined : "has another role now";
+  return scopes === scopesOfToken(record).join(" ") ? undefined : "has another role now";
 }
 
 function isValid(claims: Claims, record: UserToken, issuer: string, nowMs: number): boolean {

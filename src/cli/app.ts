@@ -10,6 +10,7 @@ import type { CliContext, Commands } from "./context.ts";
 import { dashboard } from "./dashboard.ts";
 import { EXIT, exitCodeOf } from "./exit-codes.ts";
 import { FUNCTION_COMMANDS } from "./function/commands.ts";
+import { GRANT_COMMANDS } from "./grant.ts";
 import { helpFlags } from "./help.ts";
 import { IMAGE_COMMANDS } from "./image/commands.ts";
 import { INGRESS_COMMANDS } from "./ingress.ts";
@@ -40,6 +41,7 @@ import { exportStack } from "./system/export.ts";
 import { install } from "./system/install.ts";
 import { lookup } from "./system/lookup.ts";
 import { recoveryKey } from "./system/recovery-key.ts";
+import { relay } from "./system/relay.ts";
 import { restore } from "./system/restore.ts";
 import { upgrade } from "./system/upgrade.ts";
 import { events, rebalance, up, version } from "./system/commands.ts";
@@ -64,7 +66,7 @@ const ROOT_DESCRIPTION = [
   "",
   "davit COMMAND --help shows the arguments and flags of a command. davit --version shows the version.",
   "",
-  "To use a coordinator on another machine, set --host or DAVIT_HOST: ssh://user@host, https://host with a token in DAVIT_TOKEN, or the path of its socket. For a primary and its standby, write both with a comma between them. davit context add saves such an address under a name.",
+  "To use a coordinator on another machine, set --host or DAVIT_HOST: ssh://user@host, https://host or ssh+token://user@host with a token in DAVIT_TOKEN, or the path of its socket. For a primary and its standby, write both with a comma between them. davit context add saves such an address under a name.",
 ].join("\n");
 
 export function buildCli({ withStack, asJson, args = [] }: AppOptions): Application<CliContext> {
@@ -132,6 +134,7 @@ function rootRoutes() {
       registry: commandGroup("manage logins to image registries", REGISTRY_COMMANDS),
       notify: commandGroup("send problems to a phone, a chat, e-mail or a webhook", NOTIFY_COMMANDS),
       token: commandGroup("manage tokens for remote access", TOKEN_COMMANDS),
+      grant: commandGroup("let confined tokens use host names, ports and more", GRANT_COMMANDS),
       context: commandGroup("name several clusters, and choose among them", CONTEXT_COMMANDS),
       limits,
       logRetention,
@@ -142,6 +145,7 @@ function rootRoutes() {
       takeover,
       standbyHost,
       recoveryKey,
+      relay,
       events,
       version,
       completion,

@@ -1,5 +1,5 @@
 // Parses the address of a coordinator and creates a client for it. An address is a socket path,
-// ssh://… or http(s)://…. A primary and its standby are given as a list with commas.
+// ssh://…, ssh+token://… or http(s)://…. A primary and its standby are given as a list with commas.
 
 import { accessSync, constants, existsSync } from "node:fs";
 import { homedir } from "node:os";
@@ -17,6 +17,7 @@ import findSocketScript from "./find-socket.sh" with { type: "text" };
 export type CoordinatorAddress =
   | { readonly kind: "socket"; readonly path: string }
   | { readonly kind: "url"; readonly url: string }
+  | { readonly kind: "relay"; readonly target: string }
   | { readonly kind: "ssh"; readonly target: string; readonly path: string };
 
 /** The socket of a coordinator that `davit install` set up. */
@@ -37,6 +38,11 @@ export function parseHosts(text: string | undefined, env: Environment): readonly
 function parseHost(text: string | undefined, env: Environment): CoordinatorAddress {
   if (text === undefined || text === "") return { kind: "socket", path: defaultSocketPath(env) };
   if (/^https?:\/\//.test(text)) return { kind: "url", url: text.replace(/\/$/, "") };
+  if (text.startsWith("ssh+token://")) {
+    const target = /^ssh\+token:\/\/([^/]+)\/?$/.exec(text)?.[1];
+    if (target !== undefined) return { kind: "relay", target };
+    throw new DavitError("invalid_input", `'${text}' is not a valid host: write ssh+token://[user@]host[:port]`);
+  }
   if (text.startsWith("ssh://")) {
     const match = /^ssh:\/\/([^/]+)(\/.*)?$/.exec(text);
     if (match?.[1] === undefined)
@@ -82,17 +88,32 @@ async function targetOf(
     case "socket":
       if (isAccessDenied(address.path)) throw accessDeniedError(address.path);
       return { kind: "socket", socketPath: address.path };
-    case "url": {
-      const token = savedToken ?? env["DAVIT_TOKEN"]?.trim();
-      if (token === undefined || token === "")
-        throw new DavitError("unauthenticated", `cannot connect to ${address.url}: DAVIT_TOKEN is not set`, {
-          hint: "set DAVIT_TOKEN to a token. An admin creates one with davit token create",
-        });
-      return { kind: "url", url: address.url, token };
+    case "url":
+      return { kind: "url", url: address.url, token: requireToken(address.url, env, savedToken) };
+    case "relay": {
+      const target = `ssh+token://${address.target}`;
+      const token = requireToken(target, env, savedToken);
+      const { openRelay } = await import("../ssh/user-shell.ts");
+      return { kind: "dial", dial: sshDialer(address.target, () => openRelay(address.target, env)), target, token };
     }
-    case "ssh":
-      return { kind: "dial", dial: await sshDialer(address, env), target: `ssh://${address.target}` };
+    case "ssh": {
+      const dial = sshDialer(address.target, () => openSocket(address, env));
+      return { kind: "dial", dial, target: `ssh://${address.target}` };
+    }
   }
+}
+
+/** Whether requests to this address need a token. */
+export function needsToken({ kind }: CoordinatorAddress): boolean {
+  return kind === "url" || kind === "relay";
+}
+
+function requireToken(address: string, env: Environment, savedToken: string | undefined): string {
+  const token = savedToken ?? env["DAVIT_TOKEN"]?.trim();
+  if (token !== undefined && token !== "") return token;
+  throw new DavitError("unauthenticated", `cannot connect to ${address}: DAVIT_TOKEN is not set`, {
+    hint: "set DAVIT_TOKEN to a token. An admin creates one with davit token create",
+  });
 }
 
 function isAccessDenied(path: string): boolean {
@@ -114,20 +135,22 @@ function accessDeniedError(path: string): DavitError {
   );
 }
 
-/** Uses one SSH connection for all requests of the command. If it breaks, the next request opens a new one. */
-async function sshDialer(
-  address: Extract<CoordinatorAddress, { kind: "ssh" }>,
-  env: Environment,
-): Promise<() => Promise<Duplex>> {
+type SshLink = { readonly dial: () => Promise<Duplex>; readonly closed: Promise<string> };
+
+async function openSocket(address: Extract<CoordinatorAddress, { kind: "ssh" }>, env: Environment): Promise<SshLink> {
   const { openUserShell } = await import("../ssh/user-shell.ts");
+  const shell = await openUserShell(address.target, env);
+  const path = address.path === "" ? await findRemoteSocket(shell) : address.path;
+  return { dial: () => shell.dial(path), closed: shell.closed };
+}
+
+/** Uses one SSH connection for all requests of the command. If it breaks, the next request opens a new one. */
+function sshDialer(target: string, connect: () => Promise<SshLink>): () => Promise<Duplex> {
   const open = async (): Promise<() => Promise<Duplex>> => {
-    const shell = await openUserShell(address.target, env).catch((error: unknown) =>
-      Promise.reject(withSshHint(error, address.target)),
-    );
-    void shell.closed.then(() => (connection = undefined));
-    const path = address.path === "" ? await findRemoteSocket(shell) : address.path;
+    const link = await connect().catch((error: unknown) => Promise.reject(withSshHint(error, target)));
+    void link.closed.then(() => (connection = undefined));
     // Rethrow as a plain Error: the client reports that as `unavailable`, so waiting commands retry.
-    return () => shell.dial(path).catch((cause: unknown) => Promise.reject(new Error(reasonOf(cause), { cause })));
+    return () => link.dial().catch((cause: unknown) => Promise.reject(new Error(reasonOf(cause), { cause })));
   };
   let connection: Promise<() => Promise<Duplex>> | undefined;
   return async () => {
@@ -156,9 +179,14 @@ export function withSshHint(error: unknown, target: string): unknown {
 }
 
 async function findRemoteSocket(shell: {
-  exec(argv: readonly string[]): Promise<{ readonly stdout: string }>;
+  exec(argv: readonly string[]): Promise<{ readonly stdout: string; readonly stderr: string }>;
 }): Promise<string> {
-  const socketPath = (await shell.exec(scriptArgv("davit-socket", findSocketScript, INSTALLED_SOCKET))).stdout.trim();
+  const { stdout, stderr } = await shell.exec(scriptArgv("davit-socket", findSocketScript, INSTALLED_SOCKET));
+  const socketPath = stdout.trim();
+  if (stderr.includes("ssh+token://"))
+    throw new DavitError("forbidden", "cannot connect to the coordinator's socket: this SSH key opens only the API", {
+      hint: "write ssh+token:// instead of ssh://, and set DAVIT_TOKEN to your token",
+    });
   if (socketPath === "")
     throw new DavitError("unavailable", "no coordinator runs on that host: its socket is in none of the usual places", {
       hint: "if it is installed there as a service, run systemctl start davit. Otherwise start it with davit up, or give the path of its socket: ssh://user@host/path/davit.sock",

@@ -13,7 +13,7 @@ import { parseDuration } from "./durations.ts";
 import { waitForChange } from "./poll.ts";
 import { oneRef } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
-import { parseLifetimeSeconds } from "./token.ts";
+import { describeRole, parseLifetimeSeconds } from "./token.ts";
 
 const STATUS_COMMAND = "davit dashboard status";
 const ENABLE_HINT = "run davit dashboard enable HOST, with a host name that points to the nodes";
@@ -114,7 +114,12 @@ const dashboardStatus = buildCommand<{ readonly json: boolean }, [], CliContext>
   },
 });
 
-type TokenFlags = { readonly role?: Role; readonly stack?: string; readonly expires?: number };
+type TokenFlags = {
+  readonly confined: boolean;
+  readonly role?: Role;
+  readonly stack?: string;
+  readonly expires?: number;
+};
 type InviteFlags = TokenFlags & { readonly linkExpires: number; readonly json: boolean };
 
 const dashboardInvite = buildCommand<InviteFlags, [string], CliContext>({
@@ -139,6 +144,7 @@ const dashboardInvite = buildCommand<InviteFlags, [string], CliContext>({
         brief: "limit a new deployer to this stack",
         placeholder: "NAME",
       },
+      confined: { kind: "boolean", brief: "a new token sees only its stack, and needs grants", default: false },
       expires: {
         kind: "parsed",
         parse: parseLifetimeSeconds,
@@ -178,12 +184,13 @@ const dashboardInvite = buildCommand<InviteFlags, [string], CliContext>({
 async function findOrCreateToken(
   client: DavitClient,
   name: string,
-  { role, stack, expires }: TokenFlags,
+  { role, stack, confined, expires }: TokenFlags,
 ): Promise<{ readonly token: TokenView; readonly isNew: boolean }> {
   const body = {
     name,
     role: role ?? "viewer",
     ...(stack === undefined ? {} : { stack }),
+    ...(confined && { confined }),
     ...(expires === undefined ? {} : { expiresInSeconds: expires }),
   };
   try {
@@ -192,9 +199,9 @@ async function findOrCreateToken(
     if (!(error instanceof DavitError) || error.code !== "already_exists") throw error;
     const token = (await client("GET /v1/tokens")).findLast((other) => other.name === name && !other.revokedAt);
     if (token === undefined) throw error;
-    const asksForRights = role !== undefined || stack !== undefined;
-    if (expires === undefined && (!asksForRights || (body.role === token.role && stack === token.stack)))
-      return { token, isNew: false };
+    const asksForRights = role !== undefined || stack !== undefined || confined;
+    const hasTheseRights = body.role === token.role && stack === token.stack && confined === (token.confined ?? false);
+    if (expires === undefined && (!asksForRights || hasTheseRights)) return { token, isNew: false };
     throw new DavitError(
       "already_exists",
       `cannot invite '${name}': there is already a token ${describeToken(token)}`,
@@ -205,8 +212,8 @@ async function findOrCreateToken(
   }
 }
 
-function describeToken({ name, role, stack, expiresAt }: TokenView): string {
-  return `${name} (${role}${stack === undefined ? "" : ` of ${stack}`}), valid until ${expiresAt}`;
+function describeToken(token: TokenView): string {
+  return `${token.name} (${describeRole(token)}), valid until ${token.expiresAt}`;
 }
 
 export const SHARED_DASHBOARD_COMMANDS: Commands = {

@@ -6,30 +6,44 @@ import { DavitError } from "../core/model/errors.ts";
 import type { Role } from "../core/model/records.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { durationMs } from "../core/model/duration.ts";
+import { matchesStack } from "../core/model/stack-name.ts";
+import { warnOfMissingGrants } from "./grant.ts";
 import { oneRef, tokenNames } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
 import { formatAge, shortId } from "./render/units.ts";
 
-type CreateFlags = { readonly role: Role; readonly stack?: string; readonly expires: number; readonly json: boolean };
+type CreateFlags = {
+  readonly role?: Role;
+  readonly stack?: string;
+  readonly confined: boolean;
+  readonly expires: number;
+  readonly json: boolean;
+};
 
 /** davit token create: creates a token for a user. It is printed once and cannot be shown again. */
 const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
   docs: {
     brief: "create a token; it is shown only once",
     fullDescription:
-      "Creates a token for remote access. Only the token goes to standard output, so you can write TOKEN=$(davit token create ci). A viewer can read everything, a deployer can also deploy, an admin can do everything.",
+      "Creates a token for remote access. Only the token goes to standard output, so you can write TOKEN=$(davit token create ci). A viewer can read everything, a deployer can also deploy, an admin can do everything. A deployer can become root on the nodes, also with --stack, unless it is --confined. A confined token sees and changes only its stack, and needs grants for host names, ports and whatever else is not its own: see davit grant.",
   },
   parameters: {
     positional: oneRef("NAME", "name of the token, such as the name of its user"),
     flags: {
-      role: { kind: "enum", values: ["admin", "deployer", "viewer"], brief: "the token's role", default: "viewer" },
+      role: {
+        kind: "enum",
+        values: ["admin", "deployer", "viewer"],
+        brief: "the token's role (default: viewer, or deployer with --confined)",
+        optional: true,
+      },
       stack: {
         kind: "parsed",
         parse: String,
         optional: true,
-        brief: "limit a deployer to this stack",
+        brief: "the only stack that it can deploy; with --confined also a pattern such as 'shop-pr*'",
         placeholder: "NAME",
       },
+      confined: { kind: "boolean", brief: "keep it away from the nodes and from other stacks", default: false },
       expires: {
         kind: "parsed",
         parse: parseLifetimeSeconds,
@@ -41,7 +55,7 @@ const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
     },
   },
   async func(flags, name) {
-    const { role, stack, expires } = flags;
+    const { stack, confined, expires, role = confined ? "deployer" : "viewer" } = flags;
     const client = await this.client();
     const createdToken = await client("POST /v1/tokens", {
       body: {
@@ -49,16 +63,33 @@ const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
         role,
         expiresInSeconds: expires,
         ...(stack === undefined ? {} : { stack }),
+        ...(confined && { confined }),
       },
     });
     if (flags.json) return printJson(this, createdToken);
     printInfo(
       this,
-      `created token ${createdToken.name} (${createdToken.role}), valid until ${createdToken.expiresAt}; store it now, it is not shown again`,
+      `created token ${createdToken.name} (${describeRole(createdToken)}), valid until ${createdToken.expiresAt}; store it now, it is not shown again`,
     );
     printResult(this, createdToken.token);
+    if (role === "deployer" && !confined)
+      printInfo(
+        this,
+        "warning: this token can become root on the nodes, and read the secrets and data of all stacks. To prevent that, create one with --stack NAME --confined",
+      );
+    if (role === "deployer" && confined) {
+      const views = await client("GET /v1/grants");
+      warnOfMissingGrants(
+        this,
+        views.filter((view) => matchesStack(stack ?? "", view.stack)),
+      );
+    }
   },
 });
+
+export function describeRole({ role, stack, confined }: TokenView): string {
+  return `${confined === true ? "confined " : ""}${role}${stack === undefined ? "" : ` of ${stack}`}`;
+}
 
 /** Parses a time such as "12h" or "90d" to seconds. Throws `invalid_input`. */
 export function parseLifetimeSeconds(text: string): number {
@@ -86,7 +117,7 @@ export function renderTokens(tokens: readonly TokenView[], nowMs: number): strin
   const rows = tokens.map((token) => [
     shortId(token.id),
     token.name,
-    token.role + (token.stack === undefined ? "" : ` of ${token.stack}`),
+    describeRole(token),
     token.revokedAt === undefined ? token.expiresAt : `revoked ${token.revokedAt}`,
     token.lastUsedAt === undefined ? "-" : `${formatAge(token.lastUsedAt, nowMs)} ago`,
   ]);

@@ -12,6 +12,7 @@ const tokenFields = {
   name: text,
   role: z.enum(["admin", "deployer", "viewer"]),
   stack: optional(text),
+  confined: optional(z.literal(true)),
   createdAt: timestamp,
   expiresAt: timestamp,
   revokedAt: optional(timestamp),
@@ -29,8 +30,10 @@ const tokenRequestSchema = z
   .strictObject({
     name: z.string(),
     role: z.enum(["admin", "deployer", "viewer"]),
-    /** Limits a deployer token to one stack. */
+    /** Limits a deployer token to one stack. A confined token may be a viewer, and have a pattern such as `shop-pr*`. */
     stack: optional(z.string()),
+    /** The token sees and changes only its stacks, and can use only what these are granted. */
+    confined: optional(z.boolean()),
     /** Default: 90 days. */
     expiresInSeconds: optional(z.number()),
   })

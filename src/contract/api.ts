@@ -5,6 +5,7 @@ import * as access from "./access.ts";
 import * as backups from "./backups.ts";
 import * as dashboard from "./dashboard.ts";
 import type { AnyEndpoint, ParamsOf } from "./endpoint.ts";
+import * as grants from "./grants.ts";
 import * as images from "./images.ts";
 import * as ingress from "./ingress.ts";
 import * as jobs from "./jobs.ts";
@@ -40,6 +41,7 @@ const CONTRACT = {
   ...limits,
   ...stacks,
   ...access,
+  ...grants,
   ...images,
   ...ingress,
   ...dashboard,

@@ -20,7 +20,14 @@ export const versionSchema = z
     revision: integer,
     addressPool: text,
     /** The caller of this request. The owner of the Unix socket is an admin. */
-    caller: optional(z.object({ name: text, role: z.enum(["admin", "deployer", "viewer"]), stack: optional(text) })),
+    caller: optional(
+      z.object({
+        name: text,
+        role: z.enum(["admin", "deployer", "viewer"]),
+        stack: optional(text),
+        confined: optional(z.literal(true)),
+      }),
+    ),
   })
   .openapi("Version");
 export type VersionView = Infer<typeof versionSchema>;
@@ -49,6 +56,8 @@ const eventSchema = z
     at: timestamp,
     type: text,
     subject: eventSubjectSchema,
+    /** The stack that the subject belongs to. Absent in events from before 0.3.0. */
+    stack: optional(text),
     message: text,
     /**
      * The event of a crash has the type `task.failed` and the fields `service` (name), `task` (ID), `attempt` and

@@ -12,6 +12,7 @@ import { clockChanges } from "../core/plan/clock-jumps.ts";
 import type { DiskReserve } from "../disk/reserve.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Precondition, Store } from "../ports/store.ts";
+import { withStacks } from "../core/confinement/record-stacks.ts";
 
 export type CommitRequest = {
   readonly changes: readonly Change[];
@@ -155,7 +156,9 @@ export class CommitQueue {
     for (const { request } of corrections) if (draftState !== undefined) applyChanges(draftState, request.changes);
     for (const pending of batch) {
       try {
-        const request = pending.mutate(draftState ?? this.#state);
+        const state = draftState ?? this.#state;
+        const { events = [], ...outcome } = pending.mutate(state);
+        const request = { ...outcome, events: events.length === 0 ? [] : withStacks(state, outcome.changes, events) };
         if (draftState !== undefined) applyChanges(draftState, request.changes);
         prepared.push({ ...pending, request });
       } catch (error) {

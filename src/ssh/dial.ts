@@ -65,7 +65,7 @@ async function dialByCommand(connection: Connection, path: string, name: string)
     );
   }
   try {
-    const channel = await execDial(connection, name);
+    const channel = await execStream(connection, quoteArgv([AGENT_BINARY, "agent", "dial", name]), "davit agent dial");
     channel.once("close", () => semaphore.release());
     return channel;
   } catch (error) {
@@ -74,10 +74,10 @@ async function dialByCommand(connection: Connection, path: string, name: string)
   }
 }
 
-/** Runs `davit agent dial`. If the command fails, the channel emits an error with the end of its stderr. */
-function execDial(connection: Connection, name: string): Promise<ClientChannel> {
+/** Runs a command that relays a stream. If the command fails, the channel emits an error with the end of its stderr. */
+export function execStream(connection: Connection, command: string, name: string): Promise<ClientChannel> {
   return new Promise((resolve, reject) => {
-    connection.client.exec(quoteArgv([AGENT_BINARY, "agent", "dial", name]), (error, channel) => {
+    connection.client.exec(command, (error, channel) => {
       if (error) return reject(error);
       let stderrTail = "";
       channel.stderr.on("data", (chunk: Buffer) => {
@@ -86,8 +86,7 @@ function execDial(connection: Connection, name: string): Promise<ClientChannel> 
       // An `error` event without a listener would crash the process.
       channel.on("error", () => undefined);
       channel.on("exit", (code: number | null) => {
-        if (code !== 0)
-          channel.emit("error", new Error(`davit agent dial ended with code ${code}: ${stderrTail.trim()}`));
+        if (code !== 0) channel.emit("error", new Error(`${name} ended with code ${code}: ${stderrTail.trim()}`));
       });
       return resolve(channel);
     });

@@ -32,3 +32,7 @@ export const MEMBER_SOCKET = `${RUNTIME_DIR}-member.sock`;
 export const PACKAGED_BINARY = "/usr/lib/davit/davit";
 /** The data directory of a coordinator that `davit install` set up. */
 export const INSTALLED_DATA_DIR = "/var/lib/davit-coordinator";
+/** What the command line asks an SSH server to run for an `ssh+token://` address. A key's forced command replaces it. */
+export const RELAY_COMMAND = "davit relay";
+/** What the relay writes to standard error when it has reached the API. */
+export const RELAY_GREETING = "davit relay: connected";

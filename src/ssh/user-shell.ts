@@ -1,9 +1,12 @@
 // Opens a shell on a host as the CLI's user, with the keys, jump hosts and known hosts from their own SSH files.
 // Unknown host keys are rejected.
 
+import type { Duplex } from "node:stream";
 import type { HostShell } from "../ports/host-shell.ts";
 import type { Connection } from "./connection.ts";
 import { resolveTarget } from "./config/resolve.ts";
+import { execStream } from "./dial.ts";
+import { RELAY_COMMAND, RELAY_GREETING } from "./paths.ts";
 import { HandshakeLimits } from "./handshake-limits.ts";
 import { SshHostShell } from "./host-shell.ts";
 import { connectAsUser, openRootShell } from "./bootstrap/user-connection.ts";
@@ -30,6 +33,29 @@ export async function openUserRootShell(
   if (problem === undefined) return shell;
   await shell.close();
   throw problem;
+}
+
+/**
+ * Connects like `openUserShell`, for a key that may run only `davit relay`. Each stream to the API is one SSH session.
+ * A stream is returned when the relay has greeted, so that its failure is reported with its own message.
+ */
+export async function openRelay(
+  target: string,
+  environment: Environment,
+): Promise<{ readonly dial: () => Promise<Duplex>; readonly closed: Promise<string> }> {
+  const connection = await connectTo(target, environment);
+  const dial = async (): Promise<Duplex> => {
+    const channel = await execStream(connection, RELAY_COMMAND, RELAY_COMMAND);
+    await new Promise((resolve, reject) => {
+      channel.stderr.on("data", (text: Buffer) => void (text.includes(RELAY_GREETING) && resolve(undefined)));
+      channel.once("error", reject);
+      channel.once("close", () => reject(new Error(`the key's command is not ${RELAY_COMMAND}`)));
+      // A channel does not close while it has unread output.
+      channel.once("exit", (code: number | null) => void (code === 0 && channel.resume()));
+    });
+    return channel;
+  };
+  return { dial, closed: connection.closed };
 }
 
 async function connectTo(target: string, environment: Environment): Promise<Connection> {

@@ -4,11 +4,12 @@ import { describe, expect, test } from "vitest";
 import type { ContainerSpec } from "../../src/core/model/service-spec.ts";
 import { describeUnsupportedOptions, renderCreateBody } from "../../workers/agent/engine/create-body.ts";
 import { classifyError, negotiatedVersion } from "../../workers/agent/engine/http-client.ts";
-import { registryOf, splitReference } from "../../workers/agent/engine/image-reference.ts";
+import { splitReference } from "../../workers/agent/engine/image-reference.ts";
 import { readContainer } from "../../workers/agent/engine/wire.ts";
 import type { ConfigPaths } from "../../src/ports/container-engine.ts";
 import type { TaskAssignment } from "../../src/core/model/assignments.ts";
 import { taskAssignmentOf } from "./agent-world.ts";
+import { registryOf } from "../../src/core/model/registry-key.ts";
 
 type Body = { readonly HostConfig: Readonly<Record<string, unknown>> } & Readonly<Record<string, unknown>>;
 

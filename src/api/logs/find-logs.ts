@@ -1,7 +1,7 @@
 // Asks the nodes which logs they have, and selects those that a request reads. For a node with an older agent, which
 // has no list and no archive, the logs are derived from the coordinator's tasks.
 
-import { stackOfScopes } from "../../auth/roles.ts";
+import { isAllowed, stackOfScopes } from "../../auth/roles.ts";
 import type { LogNote } from "../../contract/tasks.ts";
 import { isLost } from "../../core/facts/nodes.ts";
 import {
@@ -44,7 +44,9 @@ export async function findLogs(deps: ApiDependencies, actor: Actor, selection: L
   const listed = listings.flatMap(({ logs }) => logs);
   const selected = selectLogs(deps.backend.world().state, selection, listed);
   const stack = stackOfScopes(actor.scopes);
-  const logs = selected.filter((log) => stack === undefined || log.stack === stack || state.task.has(log.taskId));
+  const logs = selected.filter(
+    (log) => stack === undefined || isAllowed(actor.scopes, "api:deploy", log.stack) || state.task.has(log.taskId),
+  );
   const notes = listings.flatMap((listing) => warningOf(listing, asksAllNodes || selection.isHistory) ?? []);
   if (logs.length < selected.length)
     notes.push({ message: `this token is for the stack ${stack}, so it cannot read deleted tasks of other stacks` });

@@ -2,7 +2,7 @@
 
 import { buildCommand } from "@stricli/core";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { connectTo, parseHosts } from "../connect.ts";
+import { connectTo, needsToken, parseHosts } from "../connect.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "../context.ts";
 import { manyRefs, oneRef } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
@@ -21,7 +21,7 @@ const contextAdd = buildCommand<AddFlags, [string, string], CliContext>({
   docs: {
     brief: "give a name to a cluster",
     fullDescription:
-      "Saves the address of a coordinator under a name, after checking that it answers. An http or https address needs a token: save one with --token-stdin, or set DAVIT_TOKEN for each command. To replace the token, add the context again.",
+      "Saves the address of a coordinator under a name, after checking that it answers. An http, https or ssh+token address needs a token: save one with --token-stdin, or set DAVIT_TOKEN for each command. To replace the token, add the context again.",
   },
   parameters: {
     positional: {
@@ -74,8 +74,8 @@ function checkNewContext({ env }: CliContext, added: SavedContext): void {
 }
 
 async function readToken(context: CliContext, host: string): Promise<string> {
-  if (!parseHosts(host, context.env).some(({ kind }) => kind === "url"))
-    throw new DavitError("invalid_input", `${host} takes no token: only http and https addresses do`, {
+  if (!parseHosts(host, context.env).some(needsToken))
+    throw new DavitError("invalid_input", `${host} takes no token: only http, https and ssh+token addresses do`, {
       hint: "leave out --token-stdin",
     });
   const token = (await context.readStdin()).trim();
@@ -88,7 +88,7 @@ async function readToken(context: CliContext, host: string): Promise<string> {
 async function checkConnection(context: CliContext, { name, host, token }: SavedContext): Promise<void> {
   const { env } = context;
   const addresses = parseHosts(host, env);
-  if (addresses.some(({ kind }) => kind === "url") && token === undefined && !env["DAVIT_TOKEN"])
+  if (addresses.some(needsToken) && token === undefined && !env["DAVIT_TOKEN"])
     throw new DavitError("unauthenticated", `cannot add the context ${name}: ${host} needs a token`, {
       hint: "pass one with --token-stdin. An admin creates it with davit token create",
     });

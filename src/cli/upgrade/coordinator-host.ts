@@ -45,6 +45,7 @@ async function openHost(
 ): Promise<CoordinatorHost | undefined> {
   switch (address.kind) {
     case "url":
+    case "relay":
       return undefined;
     case "ssh": {
       const { openUserRootShell } = await import("../../ssh/user-shell.ts");

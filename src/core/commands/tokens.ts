@@ -4,6 +4,7 @@
 import type { TokenRequest } from "../../contract/access.ts";
 import { DavitError } from "../model/errors.ts";
 import type { UserToken } from "../model/records.ts";
+import { isStackPattern, STACK_NAME_RULE } from "../model/stack-name.ts";
 import type { State } from "../model/world.ts";
 import { type Command, unchanged } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
@@ -28,15 +29,7 @@ export function createToken(request: TokenRequest): Command<UserToken> {
       throw new DavitError("invalid_input", `${prefix}: names are 1–63 characters of [a-zA-Z0-9 ._@-]`);
     if (!Number.isSafeInteger(lifetimeS) || lifetimeS < 1 || lifetimeS > MAX_TOKEN_LIFETIME_S)
       throw new DavitError("invalid_input", `${prefix}: it must expire within ten years`);
-    if (request.stack !== undefined && request.role !== "deployer") {
-      throw new DavitError(
-        "invalid_input",
-        `${prefix}: only a token with the role 'deployer' can be bound to a stack`,
-        {
-          hint: "use the role 'deployer', or leave out the stack",
-        },
-      );
-    }
+    checkStackLimit(prefix, request);
     const changeSet = new ChangeSet();
     const activeTokens: UserToken[] = [];
     for (const token of state.userToken.values()) {
@@ -53,7 +46,7 @@ export function createToken(request: TokenRequest): Command<UserToken> {
       throw new DavitError("too_many", `${prefix}: there are ${activeTokens.length} tokens already`, {
         hint: "revoke tokens that are not used: davit token ls",
       });
-    const { name, role, stack } = request;
+    const { name, role, stack, confined = false } = request;
     const record = {
       id: newId<"token">(),
       name,
@@ -61,18 +54,36 @@ export function createToken(request: TokenRequest): Command<UserToken> {
       createdAtMs: nowMs,
       expiresAtMs: nowMs + lifetimeS * 1_000,
       ...(stack === undefined ? {} : { stack }),
+      ...(confined && { confined }),
     };
     changeSet.create("userToken", record);
     changeSet.event(
       tokenEvent(
         "token.created",
         record,
-        `for ${role === "admin" ? "an" : "a"} ${role}${stack === undefined ? "" : ` of stack ${stack}`}`,
+        `for ${role === "admin" ? "an" : "a"} ${confined ? "confined " : ""}${role}${stack === undefined ? "" : ` of stack ${stack}`}`,
       ),
     );
     // `index` is a record's version number, which starts at 1.
     return changeSet.finish({ ...record, index: 1 });
   };
+}
+
+function checkStackLimit(prefix: string, { role, stack, confined }: TokenRequest): void {
+  const refuse = (reason: string, hint: string): never => {
+    throw new DavitError("invalid_input", `${prefix}: ${reason}`, { hint });
+  };
+  if (confined === true) {
+    if (role === "admin") refuse("an admin cannot be confined", "use the role 'deployer' or 'viewer'");
+    if (stack === undefined) refuse("a confined token needs a stack", "add --stack NAME");
+  } else if (stack !== undefined && role !== "deployer") {
+    refuse(
+      "only a token with the role 'deployer' can be bound to a stack",
+      "use the role 'deployer', or leave out the stack. For a viewer of one stack, add --confined",
+    );
+  } else if (stack?.endsWith("*") === true) refuse("only a confined token can have a pattern", "add --confined");
+  if (confined === true && !isStackPattern(stack ?? ""))
+    refuse(`'${stack?.slice(0, 80)}' is not the name of a stack`, `${STACK_NAME_RULE}. A * at the end covers several`);
 }
 
 /** Revokes a token, so that its next use fails. */

@@ -109,9 +109,10 @@ export function lastGoodVersion(versionOf: VersionLookup, rollout: Rollout): Ser
   if (rollout.fromVersion === undefined || rollout.fromVersion === rollout.toVersion) return undefined;
   for (let version = rollout.toVersion - 1; version > 0; version--) {
     const candidate = versionOf(version);
-    if (candidate?.stable === true) return candidate;
+    if (candidate?.stable === true && candidate.lacksGrants !== true) return candidate;
   }
-  return versionOf(rollout.fromVersion);
+  const previous = versionOf(rollout.fromVersion);
+  return previous?.lacksGrants === true ? undefined : previous;
 }
 
 /**

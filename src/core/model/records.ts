@@ -38,6 +38,7 @@ import type { KeptVolume, UncheckedHost, VolumePin } from "./volume-pin.ts";
 import type { VolumeTransfer } from "./volume-transfer.ts";
 import type { LogRetention } from "./log-retention.ts";
 import type { LimitSetting } from "./limits.ts";
+import type { StackGrants } from "./grants.ts";
 
 export type Cluster = {
   readonly id: ClusterId;
@@ -84,6 +85,8 @@ export type Cluster = {
   readonly notificationChannels?: readonly NotificationChannel[];
   /** Present while the ingress serves the dashboard. */
   readonly dashboard?: DashboardSettings;
+  /** What confined tokens may use in each stack. Sorted by stack. */
+  readonly stackGrants?: readonly StackGrants[];
 };
 
 export const DEFAULT_MESH_PORT = 51_820;
@@ -187,6 +190,8 @@ export type ServiceVersion = {
   };
   /** Set if the version was rebuilt from the tasks on the nodes when the coordinator was restored. */
   readonly isAdopted?: true;
+  /** Set if a confined token changed the stack while this version needed more grants. The planner never returns to it. */
+  readonly lacksGrants?: true;
 };
 
 /** What replaced a version before its rollout had ended. */
@@ -508,8 +513,10 @@ export type UserToken = {
   readonly index: number;
   readonly name: string;
   readonly role: Role;
-  /** Restricts a deployer to one stack. */
+  /** Restricts a deployer to one stack. For a confined token, it may be a pattern such as `shop-pr*`. */
   readonly stack?: string;
+  /** Set if the token sees and changes only its stacks, and can use only what these are granted. */
+  readonly confined?: true;
   readonly createdAtMs: WallMs;
   readonly expiresAtMs: WallMs;
   readonly revokedAtMs?: WallMs;
@@ -585,6 +592,8 @@ export type EventDraft = {
   readonly type: string;
   /** The object that the event is about. */
   readonly subject: { readonly kind: string; readonly id: string; readonly name: string };
+  /** The stack of that object. The commit queue sets it. */
+  readonly stack?: string;
   readonly message: string;
   readonly data?: Readonly<Record<string, string | number | boolean>>;
 };

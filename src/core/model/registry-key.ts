@@ -8,3 +8,13 @@ export function registryKey(host: string): string {
   const key = host.toLowerCase();
   return HUB_NAMES.includes(key) ? "docker.io" : key;
 }
+
+/**
+ * Returns the name of the image's registry. Registry logins are stored under this name. If the reference has no
+ * registry host, the name is `docker.io`, as in the Docker CLI.
+ */
+export function registryOf(reference: string): string {
+  const [first = "", ...rest] = reference.split("/");
+  const isHost = rest.length > 0 && (/[.:A-Z]/.test(first) || first === "localhost");
+  return isHost ? registryKey(first) : "docker.io";
+}

@@ -19,3 +19,8 @@ export function matchesStack(pattern: string, stack: string | undefined): boolea
   if (stack === undefined) return false;
   return pattern.endsWith("*") ? stack.startsWith(pattern.slice(0, -1)) : stack === pattern;
 }
+
+/** Whether some stack matches both patterns. */
+export function patternsOverlap(a: string, b: string): boolean {
+  return matchesStack(a, b) || matchesStack(b, a);
+}

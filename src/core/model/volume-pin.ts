@@ -82,4 +82,4 @@ export type UncheckedHost = {
 };
 
 /** A volume that was removed without its data. `nodeIds` lists the nodes that have data, those with the newest first. */
-export type KeptVolume = { readonly name: string; readonly nodeIds: readonly NodeId[] };
+export type KeptVolume = { readonly name: string; readonly stack?: string; readonly nodeIds: readonly NodeId[] };

@@ -12,6 +12,7 @@ import { applyWatchState, type Cluster } from "../model/cluster.ts";
 import type { RequestRoute, Failure, StreamRoute } from "../protocol.ts";
 import { callApi, connect, follow, type StreamEvent } from "./socket.ts";
 import { Store, useStore } from "./store.ts";
+import { matchesStack } from "../../core/model/stack-name.ts";
 
 const RECONNECT_DELAY_MS = 2_000;
 /** Pause between batches of log lines or events, so that the page stays responsive during a flood. */
@@ -43,7 +44,7 @@ export function nowMs(): number {
  */
 export function mayChange({ stack }: { readonly stack?: string }): boolean {
   const caller = versionStore.value?.caller;
-  return caller?.role !== "viewer" && (caller?.stack === undefined || caller.stack === stack);
+  return caller?.role !== "viewer" && (caller?.stack === undefined || matchesStack(caller.stack, stack));
 }
 
 export function hasShell(task: TaskView): boolean {
@@ -52,6 +53,11 @@ export function hasShell(task: TaskView): boolean {
 
 export function mayDeploy(): boolean {
   return versionStore.value?.caller?.role !== "viewer";
+}
+
+/** Whether the user may see more than some stacks. */
+export function seesCluster(): boolean {
+  return versionStore.value?.caller?.confined !== true;
 }
 
 export function isAdmin(): boolean {

@@ -7,7 +7,7 @@ import { sortedByName, type Cluster } from "../model/cluster.ts";
 import { nodeStatus } from "../model/status.ts";
 import { type Change, ChangeButton } from "./dialog.tsx";
 import { Graphs } from "./lazy-components.ts";
-import { isAdmin, usageStore } from "./live.ts";
+import { isAdmin, seesCluster, usageStore } from "./live.ts";
 import { Notices } from "./notices.tsx";
 import { changedPairs, PairFields } from "./pair-fields.tsx";
 import { Badge, Bar, pluralize, Facts, Heading, href, Link, NotFound, type PageProps, percent } from "./components.tsx";
@@ -110,7 +110,7 @@ function NodePage({ cluster, node }: { readonly cluster: Cluster; readonly node:
       </Heading>
       <Facts facts={Object.fromEntries(Object.entries(NODE_FACTS).map(([term, format]) => [term, format(node)]))} />
       <Notices cluster={cluster} page="nodes" name={node.name} />
-      <Graphs kind="node" id={node.id} cores={node.resources.cpus} />
+      {seesCluster() && <Graphs kind="node" id={node.id} cores={node.resources.cpus} />}
       <h2>Tasks</h2>
       <TaskTable tasks={[...cluster.tasks.values()].filter(({ nodeId }) => nodeId === node.id)} />
     </>

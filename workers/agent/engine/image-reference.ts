@@ -1,18 +1,8 @@
-// Parses image references into registry, repository and tag, and builds the authentication header for Docker's pull
+// Parses image references into repository and tag, and builds the authentication header for Docker's pull
 // API.
 
-import { registryKey } from "../../../src/core/model/registry-key.ts";
+import { registryOf } from "../../../src/core/model/registry-key.ts";
 import type { RegistryLogin } from "../../../src/ports/container-engine.ts";
-
-/**
- * Returns the name of the image's registry. Registry logins are stored under this name. If the reference has no
- * registry host, the name is `docker.io`, as in the Docker CLI.
- */
-export function registryOf(reference: string): string {
-  const [first = "", ...rest] = reference.split("/");
-  const isHost = rest.length > 0 && (/[.:A-Z]/.test(first) || first === "localhost");
-  return isHost ? registryKey(first) : "docker.io";
-}
 
 /**
  * Returns the value of the X-Registry-Auth header. Docker requires padded base64url, and silently pulls without a login

@@ -7,8 +7,9 @@ import type {
   ResolveImageRequest,
   ResolveImageResponse,
 } from "../../../src/core/protocol/image-calls.ts";
-import { registryOf, repositoryPathOf } from "../engine/image-reference.ts";
+import { repositoryPathOf } from "../engine/image-reference.ts";
 import type { BulkContext } from "./context.ts";
+import { registryOf } from "../../../src/core/model/registry-key.ts";
 
 /**
  * How long an image upload may go without new data. After this time, the agent assumes that the coordinator has

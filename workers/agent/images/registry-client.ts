@@ -8,7 +8,8 @@ import { reasonOf } from "../../../src/core/model/errors.ts";
 import { DIGEST } from "../../../src/core/model/image.ts";
 import type { ResolveImageResponse } from "../../../src/core/protocol/image-calls.ts";
 import type { RegistryLogin, RegistrySettings } from "../../../src/ports/container-engine.ts";
-import { registryOf, repositoryPathOf, splitReference } from "../engine/image-reference.ts";
+import { repositoryPathOf, splitReference } from "../engine/image-reference.ts";
+import { registryOf } from "../../../src/core/model/registry-key.ts";
 
 /** Timeout for a whole lookup. If the registry is down, a deployment can be delayed by this long. */
 const LOOKUP_TIMEOUT_MS = 5_000;

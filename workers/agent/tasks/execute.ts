@@ -15,13 +15,13 @@ import {
 import type { ConnectionCounter, ContainerNetwork } from "../../../src/ports/node-network.ts";
 import { findBridgeMismatch } from "../engine/bridge-options.ts";
 import { RESOLV_CONF } from "../engine/create-body.ts";
-import { registryOf } from "../engine/image-reference.ts";
 import { readLastLogLines } from "../engine/run-command.ts";
 import type { ConfigStore } from "../state/config-store.ts";
 import type { SecretStore } from "../state/secret-store.ts";
 import { BRIDGE, type ImageFact, type Operation, type Outcome } from "../plan/types.ts";
 import type { EngineView } from "./engine-view.ts";
 import { runPostStart, runPreStop } from "./hooks.ts";
+import { registryOf } from "../../../src/core/model/registry-key.ts";
 
 export type ExecuteContext = {
   readonly engine: ContainerEngine;

@@ -12,9 +12,12 @@ import { nodeName, volumeExists } from "./volume-deletions.ts";
 
 /** Call it with the state from before the removal of the volumes. */
 export function recordKeptVolumes(state: State, volumes: readonly Volume[]): readonly Change[] {
-  const added = volumes.flatMap(({ id, name }) => {
+  const added = volumes.flatMap(({ id, name, stack, external }) => {
     const { nodeIds = [], staleNodeIds = [] } = state.volumePin.get(id) ?? {};
-    return nodeIds.length + staleNodeIds.length === 0 ? [] : [{ name, nodeIds: [...nodeIds, ...staleNodeIds] }];
+    const owner = stack === undefined || external ? {} : { stack };
+    return nodeIds.length + staleNodeIds.length === 0
+      ? []
+      : [{ name, ...owner, nodeIds: [...nodeIds, ...staleNodeIds] }];
   });
   if (added.length === 0) return [];
   const cluster = clusterOf(state);

@@ -1,0 +1,143 @@
+// Wraps the backend for one confined token. Its handlers are the same as everybody's, but they read a state that has
+// only the token's stacks, and their commands are judged inside the commit. So a handler cannot forget a filter.
+
+import { auditEntry, type Command } from "../../core/commands/command.ts";
+import { checkTaskAccess, checkVolumeAccess, confine, type Confinement } from "../../core/confinement/confine.ts";
+import { nameHider, visibleState } from "../../core/confinement/visible-state.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import type { TaskId } from "../../core/model/ids.ts";
+import type { DavitEvent, Volume } from "../../core/model/records.ts";
+import { matchesStack } from "../../core/model/stack-name.ts";
+import type { State } from "../../core/model/world.ts";
+import type { Backend, EventPage } from "../backend.ts";
+import type { UsageBackend } from "../usage-backend.ts";
+
+/** The number of events that are read at once in the search for a stack's own. */
+const EVENT_PAGE_SIZE = 500;
+
+export function confinedBackend(backend: Backend, confinement: Confinement): Backend {
+  const { pattern } = confinement;
+  let cache: { readonly revision: number; readonly state: State } | undefined;
+  const ownState = (): State => {
+    const revision = backend.revision();
+    if (cache?.revision !== revision) cache = { revision, state: visibleState(backend.world().state, pattern) };
+    return cache.state;
+  };
+  return {
+    ...backend,
+    world: () => ({ ...backend.world(), state: ownState(), metrics: new Map() }),
+    ...confinedActions(backend, confinement),
+    ...confinedEvents(backend, pattern),
+    usage: confinedUsage(backend.usage, ownState, confinement),
+    // Nodes also keep the logs of services that the state no longer has.
+    listLogs: async (id, request) => {
+      const response = await backend.listLogs(id, request);
+      return { ...response, logs: response.logs.filter(({ stack }) => matchesStack(pattern, stack)) };
+    },
+    nodeContact: () => ({ message: "", needsUpgrade: false, routesBehindMs: 0 }),
+    joiningHosts: () => [],
+  };
+}
+
+/** Returns the methods that change something, or reach into a container or a volume. */
+function confinedActions(backend: Backend, confinement: Confinement) {
+  const audited = <Result>(act: () => Result): Result => {
+    try {
+      return act();
+    } catch (error) {
+      if (error instanceof DavitError && error.code === "forbidden") {
+        const message = [error.message, ...error.details.map((detail) => `${detail.where} ${detail.message}`)];
+        const entry = { actor: confinement.token, action: "confinement", subject: confinement.pattern };
+        backend.auditRefusal(auditEntry({ ...entry, outcome: "refused", message: message.join("; ") }));
+      }
+      throw error;
+    }
+  };
+  const judged = <Result>(command: Command<Result>): Command<Result> => {
+    const confined = confine(confinement, withoutOtherNames(confinement.pattern, command));
+    return (state, context) => audited(() => confined(state, context));
+  };
+  const task = (id: TaskId): TaskId => {
+    const { state } = backend.world();
+    audited(() => checkTaskAccess(confinement, state, state.task.get(id)));
+    return id;
+  };
+  const volume = (record: Volume): Volume => {
+    audited(() => checkVolumeAccess(confinement, backend.world().state, record));
+    return record;
+  };
+  return {
+    mutate: (command) => backend.mutate(judged(command)),
+    dryRun: (command) => backend.dryRun(judged(command)),
+    openExec: async (id, options) => await backend.openExec(task(id), options),
+    openTaskStream: async (id, request) => await backend.openTaskStream(task(id), request),
+    async *readVolume(id, record) {
+      yield* backend.readVolume(id, volume(record));
+    },
+    receiveVolume: async (id, record, ...rest) => await backend.receiveVolume(id, volume(record), ...rest),
+    volumeSnapshots: async (record, ...rest) => await backend.volumeSnapshots(volume(record), ...rest),
+  } satisfies Partial<Backend>;
+}
+
+/** A command sees the whole state, so its errors and warnings can name the objects of other stacks. */
+function withoutOtherNames<Result>(pattern: string, command: Command<Result>): Command<Result> {
+  return (state, context) => {
+    try {
+      const outcome = command(state, context);
+      const { result } = outcome;
+      if (typeof result !== "object" || result === null || !("steps" in result)) return outcome;
+      return { ...outcome, result: nameHider(state, pattern)(result) };
+    } catch (error) {
+      if (!(error instanceof DavitError)) throw error;
+      const { code, kind, message, hint, details } = error;
+      const hidden = nameHider(state, pattern)({ message, hint, details });
+      throw new DavitError(code, hidden.message, { kind, hint: hidden.hint, details: hidden.details });
+    }
+  };
+}
+
+function confinedEvents(backend: Backend, pattern: string) {
+  const ownEvents = (events: readonly DavitEvent[]): readonly DavitEvent[] => {
+    const own = events.filter(({ stack }) => matchesStack(pattern, stack));
+    return own.length === 0 ? own : nameHider(backend.world().state, pattern)(own);
+  };
+  return {
+    // Callers take a page that is not full as the end of the log.
+    async events(sinceSeq, limit): Promise<EventPage> {
+      const found: DavitEvent[] = [];
+      for (let seq = sinceSeq; ;) {
+        const page = await backend.events(seq, EVENT_PAGE_SIZE);
+        found.push(...ownEvents(page.events));
+        if (found.length >= limit || page.events.length < EVENT_PAGE_SIZE)
+          return { ...page, events: found.slice(0, limit) };
+        seq = page.events.at(-1)?.seq ?? page.newestSeq;
+      }
+    },
+    onEvents: (listener) => backend.onEvents((events) => listener(ownEvents(events))),
+  } satisfies Partial<Backend>;
+}
+
+function confinedUsage(usage: UsageBackend, ownState: () => State, { token, pattern }: Confinement): UsageBackend {
+  return {
+    current: async () => {
+      const { at, services, tasks, missing } = await usage.current();
+      const own = ownState().service;
+      return {
+        at,
+        nodes: [],
+        services: services.filter(({ id }) => own.has(id)),
+        tasks: tasks.filter(({ serviceId }) => own.has(serviceId)),
+        missing: missing.map(({ node }) => ({ node, reason: "it did not answer" })),
+      };
+    },
+    readings: async () => [],
+    history: async (key, seconds) => {
+      if (ownState().service.has(key)) return await usage.history(key, seconds);
+      throw new DavitError(
+        "forbidden",
+        `permission denied: the token '${token}' is confined to the stack ${pattern}, but this is the usage of all stacks`,
+        { hint: "ask for the usage of one service" },
+      );
+    },
+  };
+}

@@ -1,0 +1,48 @@
+// Keeps the handlers of each confined token, which use a backend that is confined to the token's stacks.
+
+import { confinementOfScopes } from "../../auth/roles.ts";
+import type { Contract } from "../../contract/api.ts";
+import { resolveService } from "../../core/commands/resolve.ts";
+import { nameHider } from "../../core/confinement/visible-state.ts";
+import { patternsOverlap } from "../../core/model/stack-name.ts";
+import type { Handlers } from "../bind.ts";
+import type { Actor } from "../context.ts";
+import type { ApiDependencies } from "../dependencies.ts";
+import { explainView } from "../explain.ts";
+import { grantViews } from "../grants.ts";
+import { confinedBackend } from "./backend.ts";
+
+type AllHandlers = Handlers<Contract>;
+
+/** Returns a function that gives a caller its handlers. They are kept, because some remember earlier requests. */
+export function handlersByCaller(
+  deps: ApiDependencies,
+  createHandlers: (deps: ApiDependencies) => AllHandlers,
+): (actor: Actor) => AllHandlers {
+  const unconfined = createHandlers(deps);
+  const byToken = new Map<string, { readonly actor: Actor; readonly handlers: AllHandlers }>();
+  return (actor) => {
+    const pattern = confinementOfScopes(actor.scopes);
+    if (pattern === undefined) return unconfined;
+    const known = byToken.get(actor.id);
+    if (known !== undefined) return known.handlers;
+    for (const [id, entry] of byToken) if (deps.streams.tokenErrorOf(entry.actor) !== undefined) byToken.delete(id);
+    const confined = { ...deps, backend: confinedBackend(deps.backend, { token: actor.name, pattern }) };
+    const handlers = { ...createHandlers(confined), ...wholeStateHandlers(deps, confined, pattern) };
+    byToken.set(actor.id, { actor, handlers });
+    return handlers;
+  };
+}
+
+/** These answers would be wrong without the other stacks, so they are computed from the whole state and then reduced. */
+function wholeStateHandlers({ backend }: ApiDependencies, confined: ApiDependencies, pattern: string) {
+  return {
+    "GET /v1/services/{ref}/explain": ({ params }) => {
+      const service = resolveService(confined.backend.world().state, params.ref);
+      const world = backend.world();
+      return nameHider(world.state, pattern)(explainView(world, backend.nowMs(), service));
+    },
+    "GET /v1/grants": () =>
+      grantViews(backend.world().state, backend.nowMs()).filter(({ stack }) => patternsOverlap(pattern, stack)),
+  } satisfies Partial<AllHandlers>;
+}

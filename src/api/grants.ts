@@ -1,0 +1,43 @@
+// Handles the API endpoints for the grants of stacks, and builds their views.
+
+import type * as contract from "../contract/grants.ts";
+import { changeGrants } from "../core/commands/grants.ts";
+import { isActiveToken } from "../core/commands/tokens.ts";
+import { grantsFor, stackViolations } from "../core/confinement/missing-grants.ts";
+import { StackScope } from "../core/confinement/stack-scope.ts";
+import { clusterOf } from "../core/facts/nodes.ts";
+import { matchesStack } from "../core/model/stack-name.ts";
+import type { State } from "../core/model/world.ts";
+import { type Handlers, mutate } from "./bind.ts";
+import type { ApiDependencies } from "./dependencies.ts";
+
+export function grantHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  const { backend } = deps;
+  return {
+    "GET /v1/grants": () => grantViews(backend.world().state, backend.nowMs()),
+    "PATCH /v1/grants/{name}": async ({ params: { name }, body, actor }) => {
+      await mutate(deps, actor, "grant.change", changeGrants(name, body), name);
+      return grantView(backend.world().state, name);
+    },
+  };
+}
+
+/** Lists the stacks and patterns that have grants, and the deployed stacks of confined tokens that lack some. */
+export function grantViews(state: State, nowMs: number): readonly contract.StackGrantsView[] {
+  const patterns = [...state.userToken.values()].flatMap((token) =>
+    token.confined === true && isActiveToken(token, nowMs) ? (token.stack ?? []) : [],
+  );
+  const confinedStacks = [...state.service.values()]
+    .flatMap(({ stack }) => stack ?? [])
+    .filter((stack) => patterns.some((pattern) => matchesStack(pattern, stack)));
+  const granted = (clusterOf(state).stackGrants ?? []).map(({ stack }) => stack);
+  return [...new Set([...granted, ...confinedStacks])]
+    .toSorted()
+    .map((stack) => grantView(state, stack))
+    .filter(({ grants, missing }) => grants.length + missing.length > 0);
+}
+
+function grantView(state: State, stack: string): contract.StackGrantsView {
+  const grants = clusterOf(state).stackGrants?.find((entry) => entry.stack === stack)?.grants ?? [];
+  return { stack, grants, missing: grantsFor(stackViolations(state, new StackScope(state, stack))) };
+}

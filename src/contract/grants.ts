@@ -1,0 +1,32 @@
+// Defines the API schemas and endpoints for grants, which say what confined tokens may use beyond their stack's own.
+
+import { z } from "@hono/zod-openapi";
+import { endpoint } from "./endpoint.ts";
+import type { Infer } from "./infer.ts";
+import { optional, text } from "./response-fields.ts";
+
+const stackGrantsSchema = z
+  .object({
+    /** The name of a stack, or a pattern such as `shop-pr*`. */
+    stack: text,
+    grants: z.array(text),
+    /** The grants that the deployed stack needs and lacks. Until it has them, confined tokens cannot change it. */
+    missing: z.array(text),
+  })
+  .openapi("StackGrants");
+export type StackGrantsView = Infer<typeof stackGrantsSchema>;
+
+const grantListSchema = optional(z.array(z.string().max(1_024)).max(1_000));
+
+export const listGrants = endpoint("GET /v1/grants", {
+  summary: "Lists the grants of each stack, and those that stacks with a confined token lack",
+  access: "read",
+  answer: z.array(stackGrantsSchema),
+});
+
+export const changeGrants = endpoint("PATCH /v1/grants/{name}", {
+  summary: "Adds and removes grants of a stack, or of all stacks that match a pattern",
+  access: "admin",
+  body: z.strictObject({ add: grantListSchema, remove: grantListSchema }).openapi("GrantChange"),
+  answer: stackGrantsSchema,
+});

@@ -1,0 +1,53 @@
+// Defines the command that adds and removes the grants of a stack. They are stored in the cluster's record, so they
+// outlive the stack, and earlier releases keep them. Pure.
+
+import { clusterOf } from "../facts/nodes.ts";
+import { DavitError } from "../model/errors.ts";
+import { checkGrant, type StackGrants } from "../model/grants.ts";
+import { isStackPattern, STACK_NAME_RULE } from "../model/stack-name.ts";
+import { ChangeSet } from "./change-set.ts";
+import { type Command, unchanged } from "./command.ts";
+
+/** The limit for all stacks together, because the cluster's record is written as a whole. */
+const MAX_GRANTS = 5_000;
+
+export type GrantChange = { readonly add?: readonly string[]; readonly remove?: readonly string[] };
+
+/** `stack` is a name or a pattern. Throws `invalid_input`, `too_many`, or `not_found` for a grant that it lacks. */
+export function changeGrants(stack: string, { add = [], remove = [] }: GrantChange): Command<StackGrants> {
+  return (state) => {
+    if (!isStackPattern(stack))
+      throw new DavitError("invalid_input", `cannot change grants: '${stack}' is not the name of a stack`, {
+        hint: `${STACK_NAME_RULE}. A * at the end covers all stacks that start so`,
+      });
+    for (const grant of add) checkGrant(grant);
+    const cluster = clusterOf(state);
+    const others = (cluster.stackGrants ?? []).filter((entry) => entry.stack !== stack);
+    const before = cluster.stackGrants?.find((entry) => entry.stack === stack)?.grants ?? [];
+    const absent = remove.find((grant) => !before.includes(grant));
+    if (absent !== undefined)
+      throw new DavitError("not_found", `cannot remove ${absent.slice(0, 80)}: ${stack} does not have this grant`, {
+        hint: "list the grants: davit grant ls",
+      });
+    const grants = [...new Set([...before, ...add])].filter((grant) => !remove.includes(grant)).toSorted();
+    const added = grants.filter((grant) => !before.includes(grant));
+    if (added.length + remove.length === 0) return unchanged({ stack, grants });
+    const stackGrants = [...others, ...(grants.length === 0 ? [] : [{ stack, grants }])];
+    if (stackGrants.flatMap((entry) => entry.grants).length > MAX_GRANTS)
+      throw new DavitError("too_many", `cannot add grants: a cluster can have at most ${MAX_GRANTS}`, {
+        hint: "remove grants that no stack needs, or replace several with one that has a *",
+      });
+    const changeSet = new ChangeSet();
+    stackGrants.sort((a, b) => (a.stack < b.stack ? -1 : 1));
+    changeSet.change({ op: "put", kind: "cluster", record: { ...cluster, stackGrants } });
+    const subject = { kind: "stack", id: stack, name: stack };
+    for (const [verb, changed] of Object.entries({ added, removed: remove }))
+      if (changed.length > 0)
+        changeSet.event({
+          type: `grant.${verb}`,
+          subject,
+          message: `grants of ${stack} ${verb}: ${changed.join(" ")}`,
+        });
+    return changeSet.finish({ stack, grants });
+  };
+}

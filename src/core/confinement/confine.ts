@@ -1,0 +1,192 @@
+// Confines a command to the stacks of a token. The command runs as it does for everybody, and then its changes are
+// judged, inside the same commit. So the rules hold for every way in which a specification arrives or comes back,
+// also for commands that are added later. Pure.
+
+import type { Command } from "../commands/command.ts";
+import { DavitError } from "../model/errors.ts";
+import { renderGrants } from "../model/grants.ts";
+import type { Change, RecordKind, Service, Task, Volume } from "../model/records.ts";
+import { matchesStack } from "../model/stack-name.ts";
+import { applyChanges, copyState, type State, versionKey } from "../model/world.ts";
+import {
+  grantsFor,
+  replacedViolations,
+  stackViolations,
+  unmet,
+  versionViolations,
+  type Violation,
+  volumeViolations,
+} from "./missing-grants.ts";
+import { STACKS_OF_RECORD } from "./record-stacks.ts";
+import { networkNeeds } from "./spec-verdicts.ts";
+import { StackScope } from "./stack-scope.ts";
+import { needs } from "./verdicts.ts";
+
+/** A confined token's name, and the name or pattern of its stacks. */
+export type Confinement = { readonly token: string; readonly pattern: string };
+
+/** A refusal lists at most this many settings, so that it fits on a screen. */
+const MAX_LISTED = 30;
+/** The records whose changes can make a container run or give it other data. */
+const JUDGED_KINDS: ReadonlySet<RecordKind> = new Set([
+  "service",
+  "serviceVersion",
+  "volume",
+  "volumeBackup",
+  "volumePin",
+  "volumeReplica",
+  "volumeTransfer",
+  "network",
+  "secret",
+] as const);
+
+/** Wraps a command so that it throws `forbidden` unless all its changes are allowed. */
+export function confine<Result>(confinement: Confinement, command: Command<Result>): Command<Result> {
+  return (before, context) => {
+    const outcome = command(before, context);
+    if (outcome.changes.length === 0) return outcome;
+    const after = copyState(before);
+    applyChanges(after, outcome.changes);
+    const changesByStack = groupByStack(confinement, before, after, outcome.changes);
+    const marks = [...changesByStack].flatMap(([stack, changes]) => {
+      if (!needsJudgement(before, changes)) return [];
+      const scope = new StackScope(before, stack);
+      throwIfAny(confinement, stack, [
+        ...stackViolations(after, scope),
+        ...replacedViolations(before, after, scope),
+        ...changes.flatMap((change) => changeViolations(after, scope, change)),
+      ]);
+      return markEarlierVersions(after, scope);
+    });
+    return { ...outcome, changes: [...outcome.changes, ...marks] };
+  };
+}
+
+/** Throws `forbidden` unless the token may run commands in the task, copy its files and connect to it. */
+export function checkTaskAccess(confinement: Confinement, state: State, task: Task | undefined): void {
+  const version = task && state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
+  const scope = scopeOf(confinement, state, version?.spec.stack);
+  const own = version === undefined ? [] : versionViolations(scope, version);
+  throwIfAny(confinement, scope.stack, [...stackViolations(state, scope), ...own]);
+}
+
+/** Throws `forbidden` unless the token may read and write the volume's data and backups. */
+export function checkVolumeAccess(confinement: Confinement, state: State, volume: Volume): void {
+  const scope = scopeOf(confinement, state, volume.stack);
+  throwIfAny(confinement, scope.stack, [...stackViolations(state, scope), ...volumeViolations(state, scope, volume)]);
+}
+
+function scopeOf(confinement: Confinement, state: State, stack: string | undefined): StackScope {
+  if (stack === undefined || !matchesStack(confinement.pattern, stack)) throw outsideError(confinement, "something");
+  return new StackScope(state, stack);
+}
+
+/** Throws `forbidden` if a change concerns a record that is, before or after it, not in one of the token's stacks. */
+function groupByStack(
+  confinement: Confinement,
+  before: State,
+  after: State,
+  changes: readonly Change[],
+): ReadonlyMap<string, readonly Change[]> {
+  const byStack = new Map<string, Change[]>();
+  for (const change of changes) {
+    const stacksOf = STACKS_OF_RECORD[change.kind];
+    if (stacksOf === "shared" || isUnusedNetwork(before, change)) continue;
+    const id = change.op === "put" ? change.record.id : change.id;
+    const stacks = [before, after].flatMap((state) => {
+      const record = state[change.kind].get(id);
+      if (record === undefined) return [];
+      return stacksOf === "none" ? [undefined] : stacksOf(record as never, [before, after]);
+    });
+    for (const stack of new Set(stacks)) {
+      if (stack === undefined || !matchesStack(confinement.pattern, stack))
+        throw outsideError(confinement, describeRecord(change));
+      const group = byStack.get(stack) ?? [];
+      group.push(change);
+      byStack.set(stack, group);
+    }
+  }
+  return byStack;
+}
+
+/** The last stack that leaves an external network removes its record, whichever stack has created that. */
+function isUnusedNetwork(before: State, change: Change): boolean {
+  return change.op === "delete" && change.kind === "network" && before.network.get(change.id)?.external === true;
+}
+
+/** Stopping and removing need no grant, so that a token can always end what it may not run. */
+function needsJudgement(before: State, changes: readonly Change[]): boolean {
+  const isRemoval = changes.some(({ op, kind }) => op === "delete" && (kind === "service" || kind === "volume"));
+  return changes.some((change) => {
+    if (change.op === "delete" || !JUDGED_KINDS.has(change.kind)) return false;
+    if (change.kind === "service") return !isStop(before.service.get(change.record.id), change.record);
+    // A removal keeps a network that other stacks use, and makes it external.
+    return !(isRemoval && change.kind === "network" && change.record.external);
+  });
+}
+
+function isStop(before: Service | undefined, after: Service): boolean {
+  return after.stopped === true && after.version === before?.version;
+}
+
+/** Judges what `stackViolations` does not reach: records that no service of the stack uses. */
+function changeViolations(after: State, scope: StackScope, change: Change): readonly Violation[] {
+  if (change.op === "delete") return [];
+  const ofVolume = (id: string): readonly Violation[] => {
+    const volume = after.volume.get(id);
+    return volume === undefined ? [] : volumeViolations(after, scope, volume);
+  };
+  if (change.kind === "volumeTransfer") return change.record.volumeIds.flatMap(ofVolume);
+  if (change.kind === "network")
+    return unmet(scope, `network ${change.record.name}`, networkNeeds(change.record, scope));
+  if (change.kind !== "secret") return ofVolume(change.record.id);
+  const { name } = change.record;
+  return scope.owns("secret", name)
+    ? []
+    : unmet(scope, `secret ${name}`, needs("is not the stack's own", "secret", name));
+}
+
+/**
+ * A failed update would return to an earlier version without anybody's command, so a token could bring back a version
+ * that it may not deploy. The planner does not return to marked versions.
+ */
+function markEarlierVersions(after: State, scope: StackScope): readonly Change[] {
+  return [...after.serviceVersion.values()]
+    .filter(({ spec, lacksGrants }) => spec.stack === scope.stack && lacksGrants !== true)
+    .filter((version) => grantsFor(versionViolations(scope, version)).length > 0)
+    .map((version) => ({ op: "put", kind: "serviceVersion", record: { ...version, lacksGrants: true } }));
+}
+
+function describeRecord(change: Change): string {
+  return change.op === "put" && "name" in change.record ? `the ${change.kind} ${change.record.name}` : "something";
+}
+
+function outsideError({ token, pattern }: Confinement, subject: string): DavitError {
+  return new DavitError(
+    "forbidden",
+    `permission denied: the token '${token}' is confined to the stack ${pattern}, but this changes ${subject} outside it`,
+    { hint: "use the stack's own names, and set backups and copies only for its own volumes" },
+  );
+}
+
+function throwIfAny({ token }: Confinement, stack: string, violations: readonly Violation[]): void {
+  const unique = [...new Map(violations.map((one) => [`${one.where} ${one.what}`, one])).values()];
+  const [first] = unique;
+  if (first === undefined) return;
+  const listed = unique.slice(0, MAX_LISTED);
+  const grants = grantsFor(listed);
+  const isEarlier = listed.some((violation) => violation.isEarlier === true);
+  const remedies = [
+    isEarlier ? "remove the service with davit service rm before you deploy" : "deploy without this",
+    ...(grants.length === 0 ? [] : [`ask an admin for: davit grant add ${stack} ${renderGrants(grants)}`]),
+  ];
+  const reason =
+    unique.length === 1 ? `${first.where} ${first.what}` : `${unique.length} settings of ${stack} are not granted`;
+  throw new DavitError("forbidden", `permission denied: the token '${token}' is confined, and ${reason}`, {
+    hint: remedies.join(", or "),
+    details:
+      unique.length === 1
+        ? []
+        : listed.map(({ where, what, grant }) => ({ where, message: `${what} (${grant ?? "no grant allows this"})` })),
+  });
+}

@@ -1,0 +1,226 @@
+// Gives every setting of a container its verdict for confined tokens. A setting is allowed if it affects only the
+// container itself, or only restricts it. Pure.
+
+import { isFunction } from "../model/function.ts";
+import { isClusterImage, normalizeImageName, shortReference, splitDigest } from "../model/image.ts";
+import { registryOf } from "../model/registry-key.ts";
+import type { BlockIoLimits, ContainerSpec, Hook, Labels, Mount, RuntimeOptions } from "../model/service-spec.ts";
+import type { NamedKind, StackScope } from "./stack-scope.ts";
+import { each, fields, kinds, type Need, needs, refused, type Rule } from "./verdicts.ts";
+
+/** The capabilities that Docker gives every container. Files often drop all and add some of these again. */
+const DEFAULT_CAPABILITIES: ReadonlySet<string> = new Set(
+  "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE NET_RAW SETFCAP SETGID SETPCAP SETUID SYS_CHROOT".split(
+    " ",
+  ),
+);
+/** The limits that give a process neither locked memory nor precedence over the processes of other containers. */
+const ORDINARY_ULIMITS = /^(nofile|nproc|core|stack|fsize|data|cpu|as|rss|locks)$/;
+const ORDINARY_TMPFS_OPTION = /^(rw|ro|(no)?exec|nosuid|nodev|(no|rel)atime|(size|mode|uid|gid|nr_inodes)=[\w%]+)$/;
+/** The drivers that write only to the container's own folder. The others connect to something as the engine. */
+const LOCAL_LOG_DRIVERS = /^(json-file|local|none)$/;
+const DEFAULT_CPU_SHARES = 1_024;
+const DEFAULT_BLOCK_IO_WEIGHT = 500;
+/** Docker reads such a name as the ID of any image on the node. */
+const IMAGE_ID = /^(sha256:.*|[0-9a-f]+)$/;
+/** A registry on a node's loopback address, which containers cannot reach. */
+const LOOPBACK_REGISTRY = /^(localhost|[^:]*\.localhost|127\.[\d.]+|0\.0\.0\.0|\[.*\])(:\d+)?$/;
+
+/** Returns the rule for the name of an object that must be the stack's own, or granted. */
+export function own(kind: NamedKind): Rule<string> {
+  return (name, scope) =>
+    scope.owns(kind, name) ? [] : needs(`uses the ${kind} ${name}, which is not the stack's own`, kind, name);
+}
+
+/** Agents recognise their containers and volumes by labels that start with `davit.`. */
+export function labelNeeds(labels: Labels): readonly Need[] {
+  return Object.keys(labels).flatMap((name) =>
+    name.startsWith("davit.") ? refused(`sets davit's label ${name}`) : [],
+  );
+}
+
+function privileged(key: string): () => readonly Need[] {
+  return () => needs(`sets ${key}`, "privileged");
+}
+
+function precedence(key: string, isUsed: boolean): readonly Need[] {
+  return isUsed ? needs(`takes precedence over other stacks with ${key}`, "priority") : [];
+}
+
+function namespace(name: string): Rule<string> {
+  return (mode) => {
+    if (["", "private", "none", "shareable"].includes(mode)) return [];
+    if (mode === "host") return needs(`uses the ${name} namespace of its node`, "namespace", name);
+    return needs(`uses the ${name} namespace of '${mode}'`, "privileged");
+  };
+}
+
+/** The agent writes these files as root, so a set-user-ID bit would make a program of the token's owner run as root. */
+function fileMode(mode: number): readonly Need[] {
+  return mode > 0o777 ? needs(`mounts a file with the mode 0${mode.toString(8)}`, "privileged") : [];
+}
+
+function imageNeeds(image: string, scope: StackScope): readonly Need[] {
+  if (isFunction({ image })) return [];
+  if (IMAGE_ID.test(image)) return refused(`names its image by the ID ${image}`);
+  const stored = isClusterImage(image);
+  const name = normalizeImageName(splitDigest(shortReference(image)).name).replace(/:[^:/]*$/, "");
+  if (stored)
+    return scope.ownsImage(image) ? [] : needs(`uses the image ${name}, which was not pushed for it`, "image", name);
+  // Another spelling of the host could still name a stored image on a node.
+  const registry = registryOf(image);
+  if (registry.startsWith("davit.invalid")) return refused(`uses the image ${image}`);
+  const isOfficial = registry === "docker.io" && !name.includes("/");
+  if (scope.hasLoginFor(registry) && !isOfficial)
+    return needs(`pulls ${name} with the cluster's login to ${registry}`, "image", name);
+  return LOOPBACK_REGISTRY.test(registry) ? needs(`pulls ${name} from its node`, "image", name) : [];
+}
+
+const mountNeeds = kinds<Mount>({
+  volume: {
+    volume: own("volume"),
+    target: "allowed",
+    readOnly: "allowed",
+    noCopy: "allowed",
+    subpath: "allowed",
+    perReplica: "allowed",
+  },
+  bind: {
+    // A grant names one exact path. Below a granted folder, a container could create a link to anywhere and mount that.
+    source: (path, _scope, { readOnly }) => needs(`mounts ${path} of its node`, "bind", readOnly ? `${path}:ro` : path),
+    target: "allowed",
+    readOnly: "allowed",
+    createSource: "allowed",
+    propagation: (mode) => (/^r?(private|slave)$/.test(mode) ? [] : needs(`sets propagation ${mode}`, "privileged")),
+  },
+  // The contents of configs and folders must be sent with the stack, so an ID cannot select those of another stack.
+  config: { config: "allowed", name: "allowed", target: "allowed", mode: fileMode, uid: "allowed", gid: "allowed" },
+  folder: { name: "allowed", target: "allowed", parts: "allowed" },
+  // The coordinator overwrites `value` with the value of the named secret.
+  secret: {
+    secret: own("secret"),
+    value: "allowed",
+    target: "allowed",
+    mode: fileMode,
+    uid: "allowed",
+    gid: "allowed",
+  },
+  tmpfs: {
+    target: "allowed",
+    sizeBytes: "allowed",
+    mode: "allowed",
+    options: each((option) => (ORDINARY_TMPFS_OPTION.test(option) ? [] : privileged(`the tmpfs option ${option}`)())),
+  },
+});
+
+const hookNeeds = fields<Hook>({
+  argv: "allowed",
+  user: "allowed",
+  workingDir: "allowed",
+  privileged: (isSet) => (isSet ? needs("has a privileged hook", "privileged") : []),
+  env: "allowed",
+});
+
+const rateNeeds = each(fields<{ path: string; rate: number }>({ path: "allowed", rate: "allowed" }));
+const blockIoWeight = (weight: number): readonly Need[] => precedence("blkio_config", weight > DEFAULT_BLOCK_IO_WEIGHT);
+
+const runtimeNeeds = fields<RuntimeOptions>({
+  capAdd: each((text) => {
+    const name = text.toUpperCase().replace(/^CAP_/, "");
+    return DEFAULT_CAPABILITIES.has(name) ? [] : needs(`adds the capability ${name}`, "capability", name);
+  }),
+  capDrop: "allowed",
+  privileged: (isSet) => (isSet ? needs("is privileged", "privileged") : []),
+  securityOpt: each((option) =>
+    /^no-new-privileges([:=]true)?$/.test(option) ? [] : needs(`sets security_opt ${option}`, "security-opt", option),
+  ),
+  sysctls: (values) => Object.keys(values).flatMap((name) => needs(`sets the sysctl ${name}`, "sysctl", name)),
+  ulimits: each(
+    fields({
+      name: (name) => (ORDINARY_ULIMITS.test(name) ? [] : needs(`sets the ulimit ${name}`, "ulimit", name)),
+      soft: "allowed",
+      hard: "allowed",
+    }),
+  ),
+  shmSizeBytes: "allowed",
+  devices: each(
+    fields({
+      source: (path) => needs(`uses the device ${path}`, "device", path),
+      target: "allowed",
+      permissions: "allowed",
+    }),
+  ),
+  extraHosts: "allowed",
+  dns: "allowed",
+  dnsSearch: "allowed",
+  dnsOptions: "allowed",
+  pidMode: namespace("pid"),
+  ipcMode: namespace("ipc"),
+  utsMode: namespace("uts"),
+  usernsMode: namespace("user"),
+  cgroupNamespace: namespace("cgroup"),
+  cgroupParent: privileged("cgroup_parent"),
+  oomScoreAdj: (score) => precedence("oom_score_adj", score < 0),
+  oomKillDisable: (isSet) => precedence("oom_kill_disable", isSet),
+  // runc passes some annotations to systemd, as properties of a unit that root runs.
+  annotations: (values) => (Object.keys(values).length === 0 ? [] : privileged("annotations")()),
+  deviceCgroupRules: each(privileged("device_cgroup_rules")),
+  deviceRequests: each(
+    fields({
+      capabilities: () => needs("requests a GPU", "gpu"),
+      driver: (name) => (["", "nvidia", "amd"].includes(name) ? [] : privileged(`the device driver ${name}`)()),
+      count: "allowed",
+      ids: "allowed",
+      options: (values) => (Object.keys(values).length === 0 ? [] : privileged("options of a device driver")()),
+    }),
+  ),
+  runtimeName: (name) => (name === "runc" ? [] : needs(`uses the runtime ${name}`, "runtime", name)),
+  storageOptions: (values) =>
+    Object.keys(values).flatMap((name) => (name === "size" ? [] : privileged(`storage_opt.${name}`)())),
+  blkio: fields<BlockIoLimits>({
+    weight: blockIoWeight,
+    weightDevices: each(fields({ path: "allowed", weight: blockIoWeight })),
+    readBytes: rateNeeds,
+    writeBytes: rateNeeds,
+    readOperations: rateNeeds,
+    writeOperations: rateNeeds,
+  }),
+  cpuShares: (shares) => precedence("cpu_shares", shares > DEFAULT_CPU_SHARES),
+  cpuPeriodUs: "allowed",
+  cpuQuotaUs: "allowed",
+  cpuRealtimePeriodUs: (time) => precedence("cpu_rt_period", time > 0),
+  cpuRealtimeRuntimeUs: (time) => precedence("cpu_rt_runtime", time > 0),
+  cpuset: "allowed",
+  memorySwapBytes: "allowed",
+  memorySwappiness: "allowed",
+});
+
+export const containerNeeds = fields<ContainerSpec>({
+  image: imageNeeds,
+  pullPolicy: "allowed",
+  entrypoint: "allowed",
+  command: "allowed",
+  env: "allowed",
+  secretEnv: each(fields({ variable: "allowed", secret: own("secret"), value: "allowed" })),
+  labels: labelNeeds,
+  mounts: each(mountNeeds),
+  stopGraceMs: "allowed",
+  stopSignal: "allowed",
+  workingDir: "allowed",
+  user: "allowed",
+  groups: "allowed",
+  hostname: "allowed",
+  domainname: "allowed",
+  init: "allowed",
+  tty: "allowed",
+  openStdin: "allowed",
+  readOnly: "allowed",
+  logging: fields({
+    driver: (name) => (LOCAL_LOG_DRIVERS.test(name) ? [] : needs(`uses the log driver ${name}`, "log-driver", name)),
+    options: "allowed",
+  }),
+  networkMode: namespace("network"),
+  postStart: each(hookNeeds),
+  preStop: each(hookNeeds),
+  runtime: runtimeNeeds,
+});

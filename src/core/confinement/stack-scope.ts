@@ -1,0 +1,93 @@
+// Decides which services, volumes, networks, secrets, images and host names are a stack's own. An existing object
+// belongs to the stack in its record. A new one belongs to the stack whose name it starts with. Pure.
+
+import { PASSWORD_SECRET } from "../commands/volumes/backup-secrets.ts";
+import { dashboardOf } from "../model/dashboard.ts";
+import { coversHost } from "../model/ingress.ts";
+import { matchesStack } from "../model/stack-name.ts";
+import { type State, versionKey } from "../model/world.ts";
+
+export type NamedKind = "service" | "volume" | "network" | "secret";
+
+export class StackScope {
+  readonly stack: string;
+  readonly grants: readonly string[];
+  readonly #state: State;
+  readonly #owners = new Map<NamedKind, ReadonlyMap<string, string | undefined>>();
+  /** The name prefixes of other stacks that start with this stack's prefix, such as `shop_a_` for the stack `shop`. */
+  readonly #longerPrefixes: readonly string[];
+
+  /** `state` is the state before the change that is judged, so that a change cannot make something its own. */
+  constructor(state: State, stack: string) {
+    this.stack = stack;
+    this.grants = grantsOf(state, stack);
+    this.#state = state;
+    this.#longerPrefixes = knownStacks(state)
+      .filter((other) => other.startsWith(`${stack}_`))
+      .map((other) => (other.endsWith("*") ? other.slice(0, -1) : `${other}_`));
+  }
+
+  owns(kind: NamedKind, name: string): boolean {
+    if (kind === "secret" && name === PASSWORD_SECRET) return false;
+    const owners = this.#ownersOf(kind);
+    if (owners.has(name)) return owners.get(name) === this.stack;
+    return name.startsWith(`${this.stack}_`) && !this.#longerPrefixes.some((prefix) => name.startsWith(prefix));
+  }
+
+  /** Whether the image was pushed for this stack. After a restore, only the nodes may still have it. */
+  ownsImage(reference: string): boolean {
+    const [cluster] = this.#state.cluster.values();
+    const missing = (cluster?.restore?.missing ?? []).filter((item) => item.kind === "image");
+    return [...this.#state.image.values(), ...missing].some(
+      (image) => image.reference === reference && image.stack === this.stack,
+    );
+  }
+
+  hasLoginFor(registry: string): boolean {
+    return this.#state.registryLogin.has(registry);
+  }
+
+  /** Whether a route at this host name could get requests that another stack or the dashboard serves now. */
+  isHostShared(host: string): boolean {
+    const state = this.#state;
+    const otherRoutes = [...state.service.values()]
+      .filter(({ stack }) => stack !== this.stack)
+      .flatMap(({ id, version }) => state.serviceVersion.get(versionKey(id, version))?.spec.ingress ?? []);
+    return [...otherRoutes, dashboardOf(state) ?? []].flat().some((route) => coversHost(host, route.host));
+  }
+
+  #ownersOf(kind: NamedKind): ReadonlyMap<string, string | undefined> {
+    const owners = this.#owners.get(kind) ?? new Map(ownerEntries(this.#state, kind));
+    this.#owners.set(kind, owners);
+    return owners;
+  }
+}
+
+export function grantsOf(state: State, stack: string): readonly string[] {
+  const [cluster] = state.cluster.values();
+  return (cluster?.stackGrants ?? []).flatMap((entry) => (matchesStack(entry.stack, stack) ? entry.grants : []));
+}
+
+/** Returns the names and patterns of the stacks that have an object or a token. */
+function knownStacks(state: State): readonly string[] {
+  const records = [state.service, state.volume, state.network, state.secret, state.userToken].flatMap(
+    (byId): readonly { readonly stack?: string }[] => [...byId.values()],
+  );
+  return [...new Set(records.flatMap(({ stack }) => stack ?? []))];
+}
+
+/** The `stack` of an external volume or network is only the first stack that referred to it, so it has no owner. */
+function ownerEntries(state: State, kind: NamedKind): readonly (readonly [string, string | undefined])[] {
+  const entryOf = (record: { readonly name: string; readonly stack?: string; readonly external?: boolean }) =>
+    [record.name, record.external === true ? undefined : record.stack] as const;
+  const records = [...state[kind].values()].map(entryOf);
+  if (kind !== "volume") return records;
+  // A new volume would get the data that an earlier volume of that name has left on a node.
+  const [cluster] = state.cluster.values();
+  const leftData = [
+    ...(cluster?.keptVolumes ?? []),
+    ...[...state.volumeDeletion.values()].map(({ id, ...deletion }) => ({ ...deletion, name: id })),
+  ].map(entryOf);
+  const leftByReplicas = leftData.map(([name, stack]) => [name.replace(/\.\d+$/, ""), stack] as const);
+  return [...leftByReplicas, ...leftData, ...records];
+}

@@ -1,0 +1,144 @@
+// Defines grants. A grant lets confined tokens use one thing in a stack that they could otherwise not use, such as a
+// host name or a folder of the nodes. It is written as KIND or KIND=VALUE, in commands and in the store. Pure.
+
+import { parseRepository } from "./backup-repository.ts";
+import { closestMatch } from "./closest-match.ts";
+import { DavitError } from "./errors.ts";
+
+/** The grants of all stacks that match a pattern. */
+export type StackGrants = { readonly stack: string; readonly grants: readonly string[] };
+
+type GrantRule = {
+  /** A valid grant of this kind, for messages. */
+  readonly example: string;
+  /** Absent if the grant takes no value. */
+  readonly isValid?: (value: string) => boolean;
+  /** Whether a granted value includes a needed one. Default: they are equal. */
+  readonly includes?: (granted: string, needed: string) => boolean;
+  /** Set if a container with this grant may be able to control its node. */
+  readonly opensNode?: true;
+};
+
+const MAX_GRANT_CHARS = 1_024;
+const PORTS = /^(\d{1,5})(?:-(\d{1,5}))?(\/udp)?$/;
+
+const matching = (pattern: RegExp) => (value: string) => pattern.test(value);
+const isWord = matching(/^[^\s*]+$/);
+const isPath = matching(/^\/[^*]*$/);
+const named = (example: string): GrantRule => ({ example, isValid: matching(/^[^\s*]+\*?$/), includes: startsAlike });
+
+const GRANT_RULES = {
+  host: {
+    example: "host=shop.example.com",
+    isValid: matching(/^(?=[^.])[a-z0-9-]*\*?[a-z0-9-]*(\.[a-z0-9-]+)*$/),
+    includes: coversName,
+  },
+  port: { example: "port=8080, port=8000-8099 or port=53/udp", isValid: isPortRange, includes: coversPorts },
+  certificate: named("certificate=shop"),
+  image: named("image=registry.example.com/shop/*"),
+  secret: named("secret=smtp_password"),
+  volume: named("volume=uploads"),
+  network: named("network=proxy"),
+  service: named("service=database_postgres"),
+  backup: { example: "backup=n2:/backups", isValid: (value) => parseRepository(value) !== undefined },
+  priority: { example: "priority" },
+  gpu: { example: "gpu" },
+  ulimit: { example: "ulimit=memlock", isValid: isWord },
+  sysctl: { example: "sysctl=net.core.somaxconn", isValid: isWord },
+  bind: {
+    example: "bind=/srv/shop or bind=/etc/localtime:ro",
+    isValid: isPath,
+    includes: (granted, needed) => needed === granted || needed === `${granted}:ro`,
+    opensNode: true,
+  },
+  device: { example: "device=/dev/ttyUSB0", isValid: isWord, opensNode: true },
+  capability: { example: "capability=NET_ADMIN", isValid: matching(/^(?!CAP_)[A-Z_]+$/), opensNode: true },
+  namespace: {
+    example: "namespace=network, or pid, ipc, uts, user or cgroup",
+    isValid: matching(/^(network|pid|ipc|uts|user|cgroup)$/),
+    opensNode: true,
+  },
+  "security-opt": { example: "security-opt=apparmor=unconfined", isValid: isWord, opensNode: true },
+  runtime: { example: "runtime=nvidia", isValid: isWord, opensNode: true },
+  "log-driver": { example: "log-driver=journald", isValid: isWord, opensNode: true },
+  "volume-driver": { example: "volume-driver=local", isValid: isWord, opensNode: true },
+  privileged: { example: "privileged", opensNode: true },
+} as const satisfies Readonly<Record<string, GrantRule>>;
+
+export type GrantKind = keyof typeof GRANT_RULES;
+export const GRANT_KINDS = Object.keys(GRANT_RULES) as readonly GrantKind[];
+
+export function grantOf(kind: GrantKind, value?: string): string {
+  return value === undefined ? kind : `${kind}=${value}`;
+}
+
+/** Returns the grants as arguments for a shell. Their values come from users' files, and an admin may paste them. */
+export function renderGrants(grants: readonly string[]): string {
+  return grants.map((grant) => (/^[\w=./:@-]+$/.test(grant) ? grant : `'${grant.replaceAll("'", "")}'`)).join(" ");
+}
+
+/** Throws `invalid_input` unless the text is a grant. */
+export function checkGrant(text: string): void {
+  const { kind, value, rule } = splitGrant(text);
+  const message = `'${text.slice(0, 80)}' is not a grant`;
+  if (rule === undefined) {
+    const suggestion = closestMatch(kind, GRANT_KINDS);
+    throw new DavitError(
+      "invalid_input",
+      suggestion === undefined ? message : `${message}; did you mean ${suggestion}?`,
+      {
+        hint: `write KIND or KIND=VALUE. The kinds are ${GRANT_KINDS.join(", ")}`,
+      },
+    );
+  }
+  const isValid = value === undefined ? rule.isValid === undefined : rule.isValid?.(value) === true;
+  if (!isValid || text.length > MAX_GRANT_CHARS || /\p{Cc}/u.test(text))
+    throw new DavitError("invalid_input", message, { hint: `write it like ${rule.example}` });
+}
+
+/** Whether one of the grants includes the needed one. */
+export function isGranted(grants: readonly string[], needed: string): boolean {
+  const { kind, value = "", rule } = splitGrant(needed);
+  return grants.some((grant) => {
+    const granted = splitGrant(grant);
+    return grant === needed || (granted.kind === kind && rule?.includes?.(granted.value ?? "", value) === true);
+  });
+}
+
+/** Whether a container with this grant may be able to control its node. */
+export function opensNode(grant: string): boolean {
+  return splitGrant(grant).rule?.opensNode === true;
+}
+
+function splitGrant(text: string): { kind: string; value: string | undefined; rule: GrantRule | undefined } {
+  const [kind = "", ...rest] = text.split("=");
+  const rule = Object.hasOwn(GRANT_RULES, kind) ? GRANT_RULES[kind as GrantKind] : undefined;
+  return { kind, value: rest.length === 0 ? undefined : rest.join("="), rule };
+}
+
+function startsAlike(granted: string, needed: string): boolean {
+  return granted.endsWith("*") && needed.startsWith(granted.slice(0, -1));
+}
+
+/** A `*` stands for any characters within the first label of a host name. */
+function coversName(granted: string, needed: string): boolean {
+  const [start = "", end, ...more] = granted.split("*");
+  if (end === undefined || more.length > 0 || needed.length < start.length + end.length) return false;
+  const middle = needed.slice(start.length, needed.length - end.length);
+  return needed.startsWith(start) && needed.endsWith(end) && !middle.includes(".");
+}
+
+function parsePorts(text: string): { readonly from: number; readonly to: number; readonly isUdp: boolean } {
+  const [, from, to = from, udp] = PORTS.exec(text) ?? [];
+  return { from: Number(from), to: Number(to), isUdp: udp !== undefined };
+}
+
+function isPortRange(text: string): boolean {
+  const { from, to } = parsePorts(text);
+  return from >= 1 && from <= to && to <= 65_535;
+}
+
+function coversPorts(grantedText: string, neededText: string): boolean {
+  const [granted, needed] = [parsePorts(grantedText), parsePorts(neededText)];
+  return granted.isUdp === needed.isUdp && granted.from <= needed.from && needed.to <= granted.to;
+}
