@@ -1,12 +1,14 @@
 // Builds an image with Debian's PostgreSQL that starts like the official image: it requires a password and creates its
 // database in an empty volume.
 
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { Lab } from "./lab.ts";
 
 const HOST = "builder";
 /** The port that all images of the lab declare. */
 const PORT = 8_080;
+const BUILD_TIMEOUT_MS = 900_000;
 
 const BUILD = `set -e
 mkdir -p /etc/postgresql-common/createcluster.d /image/bin /image/etc
@@ -24,20 +26,29 @@ cat >/image/start <<'END'
 mkdir -p /var/run/postgresql
 chown postgres "$PGDATA" /var/run/postgresql
 [ -e "$PGDATA/PG_VERSION" ] || su -s /bin/sh postgres -c 'initdb --no-sync && echo "CREATE DATABASE $POSTGRES_DB" | postgres --single'
+grep -q '^host all all all' "$PGDATA/pg_hba.conf" || echo "host all all all \${POSTGRES_HOST_AUTH_METHOD:-scram-sha-256}" >>"$PGDATA/pg_hba.conf"
 exec su -s /bin/sh postgres -c 'exec postgres -h 0.0.0.0'
 END`;
 
-/** Builds the image on a separate host, which installs from Debian's mirror. Returns the image's name. */
+/**
+ * Builds the image on a separate host, which installs from Debian's mirror, unless the lab's registry has it from an
+ * earlier run. Returns the image's name.
+ */
 export async function pushPostgres(lab: Lab): Promise<string> {
+  const tag = Bun.hash(BUILD).toString(16);
+  const image = `${lab.registry}/postgres:${tag}`;
+  if (existsSync(join(lab.directory, "registry/data/docker/registry/v2/repositories/postgres/_manifests/tags", tag)))
+    return image;
   await lab.add(HOST, "bare");
-  await lab.on(HOST, BUILD);
+  const { exitCode, stderr } = await lab.shell(HOST, BUILD, BUILD_TIMEOUT_MS);
+  if (exitCode !== 0) throw new Error(`cannot build the image of PostgreSQL: exit code ${exitCode}: ${stderr}`);
   const environment = ["PGDATA=/var/lib/postgresql/data", `PGPORT=${PORT}`];
   await lab.pushImage(
-    "postgres:1",
+    `postgres:${tag}`,
     join(lab.directory, "hosts", HOST, "root", "image"),
     ["/bin/sh", "-e", "/start"],
     environment,
   );
   await lab.destroy(HOST);
-  return `${lab.registry}/postgres:1`;
+  return image;
 }

@@ -1,13 +1,12 @@
 // Tests each row of the table of failures in docs/standby.md, on three real hosts under continuous changes. The limits
 // for outages hold on an idle machine.
 
-import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { INSTALLED_DATA_DIR } from "../../../src/ssh/paths.ts";
 import { joinNodes, waitUntil } from "../cluster.ts";
+import { fillDisk, freeDisk, freezeDisk, thawDisk } from "../host-disk.ts";
 import { testLab } from "../lab.ts";
 import { type PairCluster, type Roles, startPairCluster } from "../pair-cluster.ts";
-import { mustRun, runCommand } from "../run-command.ts";
 import type { LabStack } from "../stack.ts";
 import { deployShop, type Fault, runFault, WEB_REPLICAS } from "./fault.ts";
 
@@ -26,7 +25,6 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.down());
 
-const diskOf = (host: string): string => join(lab.directory, "hosts", host, "disk");
 const signal = (host: string, name: string): Promise<string> => lab.on(host, `systemctl kill --signal=${name} davit`);
 const untilPrimary = (host: string): Promise<Roles> =>
   cluster.until(`${host} is the primary`, ({ state, primary }) => state !== "waiting" && primary === host, [host]);
@@ -67,19 +65,12 @@ describe("the primary fails", () => {
   });
 
   type Row = readonly [string, number, boolean, (host: string) => Promise<unknown>, (host: string) => Promise<unknown>];
-  const fill = `fallocate -l $(($(df --output=avail -B1 / | tail -1) - 20000000)) /filler; cat /dev/zero >> /filler; true`;
   test.each<Row>([
     ["hangs", TAKEOVER_MS, false, (host) => signal(host, "STOP"), (host) => signal(host, "CONT")],
     ["is cut off", TAKEOVER_MS, true, (host) => lab.cut(host, "all"), () => lab.heal()],
     ["is stopped", ALONE_MS, false, (host) => cluster.member(host).stop(), (host) => cluster.member(host).start()],
-    [
-      "has a disk that hangs",
-      DISK_TAKEOVER_MS,
-      true,
-      (host) => mustRun(["fsfreeze", "--freeze", diskOf(host)]),
-      (host) => runCommand(["fsfreeze", "--unfreeze", diskOf(host)]),
-    ],
-    ["has a full disk", TAKEOVER_MS, true, (host) => lab.on(host, fill), (host) => lab.on(host, "rm -f /filler")],
+    ["has a disk that hangs", DISK_TAKEOVER_MS, true, (host) => freezeDisk(lab, host), (host) => thawDisk(lab, host)],
+    ["has a full disk", TAKEOVER_MS, true, (host) => fillDisk(lab, host), (host) => freeDisk(lab, host)],
   ])("when the primary %s, the standby takes over, and the old primary becomes the standby", async (...row) => {
     const [name, limitMs, hitsTasks, cause, undo] = row;
     const { outageMs, before, after } = await runFault(cluster, {

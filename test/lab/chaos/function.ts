@@ -1,0 +1,3 @@
+// The function that a chaos run deploys.
+
+export default { fetch: (): Response => new Response("hello\n") };

@@ -1,0 +1,95 @@
+// Finds out whether the cluster of a chaos run has healed, from its API, its engines and its services, and which host
+// has which role.
+
+import type { NodeView } from "../../../src/contract/nodes.ts";
+import type { ServiceView } from "../../../src/contract/services.ts";
+import type { StandbyView } from "../../../src/contract/standby.ts";
+import type { ClusterProblem, StatusView } from "../../../src/contract/status.ts";
+import type { TaskView } from "../../../src/contract/tasks.ts";
+import { MEMBERS, type PairCluster } from "../pair-cluster.ts";
+import { callApi } from "./api.ts";
+import { HTTP_SERVICES, request } from "./requests.ts";
+import type { HostRoles } from "./schedule.ts";
+
+const JOB = "steady_job";
+/** These report a failure that is over. They stay until a person acts, or until the next deployment. */
+const PAST_PROBLEMS: readonly ClusterProblem["kind"][] = ["service_rolled_back", "volume_move_failed"];
+
+function read<Value>(cluster: PairCluster, path: string, host: string = MEMBERS[0]): Promise<Value> {
+  return callApi(cluster, host, "GET", path) as Promise<Value>;
+}
+
+/** Returns a sentence for each thing that is wrong. The later, more expensive checks run only if the others pass. */
+export async function findUnhealed(cluster: PairCluster): Promise<readonly string[]> {
+  for (const check of [checkPair, checkStatus, checkServices, checkEngines, checkRequests]) {
+    const found = await check(cluster).catch((error: unknown) => [String(error)]);
+    if (found.length > 0) return found;
+  }
+  return [];
+}
+
+async function checkPair(cluster: PairCluster): Promise<readonly string[]> {
+  const views = await Promise.all(MEMBERS.map((host) => read<StandbyView>(cluster, "standby", host)));
+  return views.flatMap(({ state, problem }) => (state === "protected" ? [] : [`${state}: ${problem?.message}`]));
+}
+
+async function checkStatus(cluster: PairCluster): Promise<readonly string[]> {
+  const nodes = await read<readonly NodeView[]>(cluster, "nodes");
+  const { problems } = await read<StatusView>(cluster, "status");
+  return [
+    ...nodes.filter(({ presence }) => presence !== "ready").map(({ name, presence }) => `${name} is ${presence}`),
+    ...problems
+      .filter(({ kind }) => !PAST_PROBLEMS.includes(kind))
+      .map(({ subject, summary, reason }) => `${subject.name} ${summary}: ${reason}`),
+  ];
+}
+
+async function checkServices(cluster: PairCluster): Promise<readonly string[]> {
+  const services = await read<readonly ServiceView[]>(cluster, "services");
+  return services.flatMap(({ name, desired, running, healthy, rolloutState = "completed" }) => {
+    if (name === JOB) return [];
+    if (!["watching", "completed", "rolled_back"].includes(rolloutState)) return [`${name} is ${rolloutState}`];
+    return running === desired && healthy === desired
+      ? []
+      : [`${name}: ${running} of ${desired} run, ${healthy} healthy`];
+  });
+}
+
+/** Compares the containers that really run with the tasks that should. */
+async function checkEngines(cluster: PairCluster): Promise<readonly string[]> {
+  const tasks = (await read<readonly TaskView[]>(cluster, "tasks")).filter(
+    ({ service, desired }) => service !== JOB && desired === "running",
+  );
+  const lists = await Promise.all(cluster.nodes.map((host) => cluster.lab.containers(host, "davit.service")));
+  const containers = lists.flat().filter(({ Labels }) => Labels["davit.service"] !== JOB);
+  return [
+    ...containers
+      .filter(({ Id }) => !tasks.some(({ containerId }) => containerId === Id))
+      .map(({ Names }) => `the container ${Names.join()} runs without a task`),
+    ...tasks
+      .filter(({ containerId }) => !containers.some(({ Id }) => containerId === Id))
+      .map(({ name, node }) => `the task ${name} has no container on ${node}`),
+  ];
+}
+
+async function checkRequests({ lab, nodes }: PairCluster): Promise<readonly string[]> {
+  const failures = nodes.flatMap((host) =>
+    HTTP_SERVICES.map((service) =>
+      request(service, lab.ip(host)).then(
+        () => [],
+        (error: unknown) => [`${service.name} through ${host}: ${String(error)}`],
+      ),
+    ),
+  );
+  return (await Promise.all(failures)).flat();
+}
+
+/** Throws if the API does not answer. */
+export async function readRoles(cluster: PairCluster): Promise<HostRoles> {
+  const { primary = MEMBERS[0], standby = MEMBERS[1], witness } = await read<StandbyView>(cluster, "standby");
+  const tasks = await read<readonly TaskView[]>(cluster, "tasks");
+  const hostOf = (name: string): string | undefined =>
+    tasks.find(({ service, desired }) => service === name && desired === "running")?.node;
+  const [database, writer] = [hostOf("steady_database"), hostOf("updated_one-writer")];
+  return { hosts: cluster.nodes, primary, standby, witness, database, "one writer": writer };
+}

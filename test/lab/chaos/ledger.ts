@@ -1,0 +1,75 @@
+// Inserts numbered rows into the PostgreSQL of a chaos run, and finds those that were acknowledged but are gone.
+
+import { SQL } from "bun";
+import type { Attempts } from "./attempts.ts";
+import { ATTEMPT_INTERVAL_MS } from "./report.ts";
+
+const INSERT_TIMEOUT_MS = 2_000;
+const READ_TIMEOUT_MS = 15_000;
+
+export class Ledger {
+  readonly lost = new Set<number>();
+  readonly #acknowledged: number[] = [];
+  readonly #addressFor: (count: number) => string;
+  /** It is kept until a query fails, because PostgreSQL starts a process for each connection. */
+  #connection: SQL | undefined;
+  #connections = 0;
+  #address: string;
+
+  constructor(addressFor: (count: number) => string) {
+    this.#addressFor = addressFor;
+    this.#address = addressFor(0);
+  }
+
+  get count(): number {
+    return this.#acknowledged.length;
+  }
+
+  async createTable(): Promise<void> {
+    await this.#query("CREATE TABLE IF NOT EXISTS rows (id integer PRIMARY KEY)", READ_TIMEOUT_MS);
+  }
+
+  start(attempts: Attempts): void {
+    attempts.repeat(ATTEMPT_INTERVAL_MS, (id) =>
+      attempts.start("database", this.#address, async () => {
+        await this.#query(`INSERT INTO rows VALUES (${id})`, INSERT_TIMEOUT_MS);
+        this.#acknowledged.push(id);
+      }),
+    );
+  }
+
+  /** Adds the missing rows to `lost`. Throws if the database does not answer. */
+  async verify(): Promise<void> {
+    const expected = [...this.#acknowledged];
+    const rows = (await this.#query("SELECT id FROM rows", READ_TIMEOUT_MS)) as readonly { readonly id: number }[];
+    const found = new Set(rows.map(({ id }) => id));
+    for (const id of expected) if (!found.has(id)) this.lost.add(id);
+  }
+
+  close(): void {
+    void this.#connection?.close({ timeout: 0 });
+    this.#connection = undefined;
+    this.#address = this.#addressFor(++this.#connections);
+  }
+
+  async #query(text: string, timeoutMs: number): Promise<unknown> {
+    const connection = (this.#connection ??= new SQL({
+      adapter: "postgres",
+      hostname: this.#address,
+      port: 5_432,
+      username: "postgres",
+      database: "ledger",
+      max: 1,
+    }));
+    const late = Promise.withResolvers<never>();
+    const timer = setTimeout(() => late.reject(new Error("the database does not answer")), timeoutMs);
+    try {
+      return await Promise.race([connection.unsafe(text), late.promise]);
+    } catch (error) {
+      if (this.#connection === connection) this.close();
+      throw error;
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+}
