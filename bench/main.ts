@@ -1,6 +1,7 @@
 // Runs the benchmarks on three lab hosts, each with its baseline in the same run. Prints a table, writes it as JSON,
 // and exits with 1 if a target is missed. Usage: npm run bench [-- [--runs N] [replicas] [healing] [idle] [api] [joins]
-// [compose] [dashboard] [names] [packets] [routes] [ingress] [waking] [functions] [logs] [swarm] [volumes] [restore]]
+// [compose] [dashboard] [names] [packets] [routes] [ingress] [waking] [functions] [logs] [swarm] [takeover]
+// [standby] [volumes] [restore]]
 
 import { mkdirSync, writeFileSync } from "node:fs";
 import { cpus, totalmem } from "node:os";
@@ -22,7 +23,9 @@ import { measureIdle } from "./processes.ts";
 import { measureRestore } from "./restore.ts";
 import { measureRoutes } from "./routes.ts";
 import { measureHealing, measureReplicas } from "./services.ts";
+import { measureStandby } from "./standby.ts";
 import { measureAgainstSwarm } from "./swarm.ts";
+import { measureTakeover } from "./takeover.ts";
 import { measureVolumes } from "./volumes.ts";
 import { measureWaking } from "./waking.ts";
 import { renderTable, type Row } from "./statistics.ts";
@@ -49,6 +52,8 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   functions: inCluster(measureFunctions),
   logs: inCluster(measureLogSearch, 1),
   swarm: inCluster(measureAgainstSwarm),
+  takeover: measureTakeover,
+  standby: measureStandby,
   volumes: inCluster(measureVolumes, 2),
   restore: inCluster(measureRestore, 10),
 };

@@ -28,6 +28,11 @@ export function seconds(milliseconds: number): string {
   return `${(milliseconds / 1000).toFixed(2)} s`;
 }
 
+/** Formats milliseconds as their median and range, in seconds. */
+export function formatWithRange(times: readonly number[]): string {
+  return `${seconds(median(times))} [${seconds(Math.min(...times))} – ${seconds(Math.max(...times))}]`;
+}
+
 /** Renders a Markdown table that is also aligned for a terminal. */
 export function renderTable(rows: readonly Row[]): string {
   const cells = [

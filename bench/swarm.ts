@@ -5,7 +5,7 @@
 import { type Cluster, waitUntil } from "../test/lab/cluster.ts";
 import type { Lab } from "../test/lab/lab.ts";
 import { DirectEngine, runMany, untilRunning } from "./engine.ts";
-import { median, type Row, seconds } from "./statistics.ts";
+import { formatWithRange, median, type Row } from "./statistics.ts";
 
 type Order = "stop-first" | "start-first";
 type Tag = "v1" | "v2";
@@ -86,10 +86,6 @@ function rowOf({ what, maxRatio }: Measurement, { davit, swarm, floor }: Times):
     target: `≤ ${maxRatio} × Swarm`,
     holds: ratio <= maxRatio,
   };
-}
-
-function formatWithRange(times: readonly number[]): string {
-  return `${seconds(median(times))} [${seconds(Math.min(...times))} – ${seconds(Math.max(...times))}]`;
 }
 
 async function withEngines<Value>(
