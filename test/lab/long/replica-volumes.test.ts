@@ -58,3 +58,41 @@ test("each replica keeps its own volume across an update, a reboot, scaling down
   await stack.remove();
   for (const node of cluster.nodes) expect(await lab.on(node, "docker volume ls -q")).not.toContain("own_data");
 }, 600_000);
+
+test("a replica that starts empty beside the data of `volume rm --keep-data` gets a warning, and `volume prune` keeps that data", async () => {
+  const { coordinator } = cluster;
+  const stack = new LabStack(cluster, "kept");
+  const db = { image: stack.image("v1"), command: COMMAND, volumes: ["data:/data"], stop_grace_period: "0s" };
+  await stack.mustDeploy({ db }, { data: { "x-davit": { per_replica: true } } });
+  const inspect = (): Promise<VolumeView> => coordinator.json<VolumeView>(["volume", "inspect", "kept_data.1"]);
+  const home = (await inspect()).nodes.join();
+  const stoppedAfter = new Date().toISOString();
+  await coordinator.must(["service", "scale", "kept_db=0"]);
+  await coordinator.must(["volume", "rm", "kept_data.1", "--keep-data"]);
+  await coordinator.must(["node", "pause", home]);
+  const scaled = await coordinator.cli(["service", "scale", "kept_db=1"]);
+  await coordinator.must(["node", "activate", home]);
+  expect(scaled.stderr).toContain(`kept_data.1 was removed without its data, which is still on ${home}`);
+  await waitUntil("the kept data is listed", 120_000, async () => (await inspect()).lastUsed !== undefined);
+  expect((await inspect()).lastUsed?.map(({ node, at }) => [node, at > stoppedAfter])).toEqual([[home, true]]);
+  expect(await coordinator.must(["volume", "prune", "--yes"])).toContain("there is nothing to delete");
+  await stack.remove();
+}, 300_000);
+
+test("a database that shares its volume with a global service waits for its drained node, until `volume use` names another", async () => {
+  const { coordinator } = cluster;
+  const stack = new LabStack(cluster, "tied");
+  const common = { image: stack.image("v1"), stop_grace_period: "0s" };
+  const agent = { ...common, volumes: ["data:/logs:ro"], deploy: { mode: "global" } };
+  await stack.mustDeploy({ agent, db: { ...common, command: COMMAND, volumes: ["data:/data"] } }, ["data"]);
+  const home = (await stack.tasks("db"))[0]?.node ?? "";
+  expect(await coordinator.must(["volume", "ls"])).toContain(`${home} (tied)`);
+  const drained = await coordinator.cli(["node", "drain", home, "--yes"]);
+  expect(drained.stderr).toContain(`no other node can run tied_db.1: volume tied_data: its data is on ${home}`);
+  const other = cluster.nodes.find((node) => node !== home) ?? "";
+  await coordinator.must(["volume", "use", "tied_data", "--node", other]);
+  await stack.untilRunning("db", 1, 60_000, [other]);
+  await coordinator.must(["node", "activate", home]);
+  await stack.untilHealthy("agent", cluster.nodes.length);
+  await stack.remove();
+}, 300_000);

@@ -132,7 +132,9 @@ test("an archive imported into a volume is exported unchanged, and a truncated, 
     const [kept = "no name"] = /ported_data\.replaced-\w+/.exec(told) ?? [];
     await mustShell(`$davit volume export ${kept} | $davit volume import ported_data`);
     expect(await coordinator.must(["service", "exec", "ported_db", "--", "ls", "/data"])).toBe("old");
-    await coordinator.must(["volume", "prune", "--yes"]);
+    const pruned = await coordinator.cli(["volume", "prune", "--yes"]);
+    expect(pruned.stderr).toContain("the current data of ported_data has only");
+    await coordinator.must(["volume", "prune", "--force", "--yes"]);
     for (const node of cluster.nodes) expect(await lab.on(node, "docker volume ls -q")).not.toContain("replaced");
   } finally {
     rmSync(folder, { recursive: true, force: true });
