@@ -140,12 +140,8 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
     case "stop":
     case "resize":
       return editTask(state, step.taskId, taskEditOf(step));
-    case "pin": {
-      const pin = state.volumePin.get(step.volumeId) ?? { id: step.volumeId, nodeIds: [] };
-      const { nodeId, tiedNodeIds } = step;
-      const record = { ...pin, nodeIds: [...new Set([...pin.nodeIds, nodeId])], ...(tiedNodeIds && { tiedNodeIds }) };
-      return [{ op: "put", kind: "volumePin", record }];
-    }
+    case "pin":
+      return pinVolume(step, state);
     case "removeTask":
       return removeTask(step.taskId, step.isImmediate, state);
     case "rollout":
@@ -194,6 +190,12 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
 function createTaskChanges({ task, volumes = [] }: Extract<Step, { kind: "create" }>): readonly Change[] {
   const volumeChanges = volumes.map((record) => ({ op: "put", kind: "volume", record }) as const);
   return [...volumeChanges, { op: "put", kind: "task", record: task }];
+}
+
+function pinVolume({ volumeId, nodeId, tiedNodeIds }: Extract<Step, { kind: "pin" }>, state: State): readonly Change[] {
+  const pin = state.volumePin.get(volumeId) ?? { id: volumeId, nodeIds: [] };
+  const record = { ...pin, nodeIds: [...new Set([...pin.nodeIds, nodeId])], ...(tiedNodeIds && { tiedNodeIds }) };
+  return [{ op: "put", kind: "volumePin", record }];
 }
 
 type TaskEditStep = Extract<
