@@ -1,7 +1,8 @@
 // Runs the benchmarks on three lab hosts, each with its baseline in the same run. Prints a table, writes it as JSON,
 // and exits with 1 if a target is missed. Usage: npm run bench [-- [--runs N] [replicas] [healing] [idle] [api] [joins]
 // [compose] [dashboard] [names] [packets] [routes] [ingress] [waking] [functions] [logs] [swarm] [takeover]
-// [standby] [volumes] [restore]]
+// [standby] [volumes] [restore]
+// [limits]]
 
 import { mkdirSync, writeFileSync } from "node:fs";
 import { cpus, totalmem } from "node:os";
@@ -14,6 +15,7 @@ import { measureApi } from "./api.ts";
 import { measureCompose } from "./compose.ts";
 import { measureDashboard } from "./dashboard.ts";
 import { measureFunctions } from "./functions.ts";
+import { measureLimits } from "./limits.ts";
 import { measureLogSearch } from "./logs.ts";
 import { measureIngress } from "./ingress.ts";
 import { measureJoins } from "./joins.ts";
@@ -43,6 +45,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   joins: inCluster((cluster, runs) => measureJoins(cluster.lab, cluster.coordinator, runs), 0),
   healing: measureHealing,
   compose: (_lab, runs) => measureCompose(runs),
+  limits: measureLimits,
   dashboard: measureDashboard,
   names: (_lab, runs) => measureNames(runs),
   packets: measurePackets,
