@@ -138,9 +138,9 @@ async function measureApiCase(coordinator: CoordinatorProcess, { what, expected,
   const stalls = watchStalls(coordinator);
   let slowestMs = 0;
   const send: Send = async (method, path, value) => {
-    const [body, headers] = [JSON.stringify(value), { "content-type": "application/json" }];
+    const request = { method, body: JSON.stringify(value), headers: { "content-type": "application/json" } };
     const startedMs = performance.now();
-    const response = await fetch(`http://davit${path}`, { method, headers, body, unix: coordinator.socketPath });
+    const response = await fetch(`http://davit${path}`, { ...request, unix: coordinator.socketPath });
     await response.arrayBuffer();
     slowestMs = Math.max(slowestMs, performance.now() - startedMs);
     return response.status;

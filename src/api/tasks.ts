@@ -19,6 +19,10 @@ import type { ApiDependencies } from "./dependencies.ts";
 import { iso, optionalField } from "./view-helpers.ts";
 import { programOf } from "../core/model/program-name.ts";
 
+function describeExec(argv: readonly string[], node = "no node"): string {
+  return `runs ${programOf(argv) ?? "a command"} on ${node}`;
+}
+
 export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
   const findTask = (ref: string): Task => resolveTask(backend.world().state, ref);
@@ -66,13 +70,7 @@ export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
         throw new DavitError("not_supported", `the agent of ${view.node} is too old to set variables for a command`, {
           hint: "run davit upgrade, or prefix the command with 'env NAME=value'",
         });
-      await writeAuditEntry(
-        deps,
-        actor,
-        "task.exec",
-        view.name,
-        `runs ${programOf(argv) ?? "a command"} on ${view.node ?? "no node"}`,
-      );
+      await writeAuditEntry(deps, actor, "task.exec", view.name, describeExec(argv, view.node));
       const node = task.nodeId === undefined ? undefined : backend.world().state.node.get(task.nodeId);
       return await bridgeExec({ deps, actor, c, node }, () => backend.openExec(task.id, options));
     },

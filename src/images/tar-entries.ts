@@ -21,7 +21,7 @@ export async function* tarEntries(bytes: Bytes): AsyncGenerator<TarEntry> {
   entries.on("drain", () => source.resume());
   try {
     for await (const entry of entries) {
-      const { name, type, size: sizeBytes = 0 } = entry.header;
+      const { name, type, size: sizeBytes } = entry.header;
       if (type !== "file") entry.resume();
       yield { name, isFile: type === "file", sizeBytes, content: entry as Bytes };
     }
