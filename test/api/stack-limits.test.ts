@@ -3,6 +3,7 @@
 
 import { createHash } from "node:crypto";
 import { describe, expect, test } from "vitest";
+import { createClient } from "../../src/client/client.ts";
 import type { DavitClient } from "../../src/client/types.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import type { PortSpec, ServiceSpec, StackSpec } from "../../src/core/model/service-spec.ts";
@@ -137,6 +138,23 @@ test("a stack above a limit deploys again, updates, stops, starts and shrinks, b
   await client("POST /v1/services/{ref}/rollback", { ref: "shop_web", body: {} });
   await scale(client, 5);
   expect((await refusal(scale(client, 6))).message).toBe("stack shop would have 6 tasks, and the limit is 2");
+});
+
+test("a token for a pattern has the limits once, for all its stacks together", async () => {
+  const { client, url } = await serve();
+  const body = { name: "ci", role: "deployer", stack: "pr*", confined: true } as const;
+  const ci = createClient({ kind: "url", url, token: (await client("POST /v1/tokens", { body })).token });
+  const preview = (name: string): StackSpec => stackOf(name, [serviceOf(name, "web", { replicas: 1_000 })]);
+  await deploy(client, shop(2_000));
+  for (const name of ["pr1", "pr2"]) await deploy(ci, preview(name));
+  for (const dryRun of [true, false])
+    expect(await refusal(deploy(ci, preview("pr3"), { dryRun }))).toMatchObject({
+      message: "the stacks pr* together would have 3000 tasks, and the limit is 2500",
+      hint: expect.stringContaining("davit limits --stack 'pr*' --tasks"),
+    });
+  expect((await ci("GET /v1/limits")).limits[0]).toMatchObject({ used: 2_000, usedBy: "pr*" });
+  await client("PATCH /v1/limits", { stack: "pr*", body: { tasks: 3_000 } });
+  await deploy(ci, preview("pr3"));
 });
 
 describe("changing limits", () => {

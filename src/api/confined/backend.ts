@@ -2,6 +2,7 @@
 // only the token's stacks, and their commands are judged inside the commit. So a handler cannot forget a filter.
 
 import { auditEntry, type Command } from "../../core/commands/command.ts";
+import { withinLimits } from "../../core/commands/limits.ts";
 import { checkTaskAccess, checkVolumeAccess, confine, type Confinement } from "../../core/confinement/confine.ts";
 import { nameHider, visibleState } from "../../core/confinement/visible-state.ts";
 import { DavitError } from "../../core/model/errors.ts";
@@ -55,7 +56,9 @@ function confinedActions(backend: Backend, confinement: Confinement) {
   };
   const judged = <Result>(command: Command<Result>): Command<Result> => {
     const confined = confine(confinement, withoutOtherNames(confinement.pattern, command));
-    return (state, context) => audited(() => confined(state, context));
+    // The coordinator checks the limits of each stack, but a pattern allows any number of stacks.
+    const limited = confinement.pattern.endsWith("*") ? withinLimits(confined, confinement.pattern) : confined;
+    return (state, context) => audited(() => limited(state, context));
   };
   const task = (id: TaskId): TaskId => {
     const { state } = backend.world();
