@@ -16,12 +16,13 @@ import type { UsageBackend } from "../usage-backend.ts";
 /** The number of events that are read at once in the search for a stack's own. */
 const EVENT_PAGE_SIZE = 500;
 
-export function confinedBackend(backend: Backend, confinement: Confinement): Backend {
+/** `changeCount` returns a number that grows with each change of the state. */
+export function confinedBackend(backend: Backend, confinement: Confinement, changeCount: () => number): Backend {
   const { pattern } = confinement;
-  let cache: { readonly revision: number; readonly state: State } | undefined;
+  let cache: { readonly count: number; readonly state: State } | undefined;
   const ownState = (): State => {
-    const revision = backend.revision();
-    if (cache?.revision !== revision) cache = { revision, state: visibleState(backend.world().state, pattern) };
+    const count = changeCount();
+    if (cache?.count !== count) cache = { count, state: visibleState(backend.world().state, pattern) };
     return cache.state;
   };
   return {

@@ -21,13 +21,17 @@ export function handlersByCaller(
 ): (actor: Actor) => AllHandlers {
   const unconfined = createHandlers(deps);
   const byToken = new Map<string, { readonly actor: Actor; readonly handlers: AllHandlers }>();
+  let notifications = 0;
+  deps.backend.onChange(() => void (notifications += 1));
+  // The revision covers the listeners that are told of a commit before this one.
+  const changeCount = (): number => deps.backend.revision() + notifications;
   return (actor) => {
     const pattern = confinementOfScopes(actor.scopes);
     if (pattern === undefined) return unconfined;
     const known = byToken.get(actor.id);
     if (known !== undefined) return known.handlers;
     for (const [id, entry] of byToken) if (deps.streams.tokenErrorOf(entry.actor) !== undefined) byToken.delete(id);
-    const confined = { ...deps, backend: confinedBackend(deps.backend, { token: actor.name, pattern }) };
+    const confined = { ...deps, backend: confinedBackend(deps.backend, { token: actor.name, pattern }, changeCount) };
     const handlers = { ...createHandlers(confined), ...wholeStateHandlers(deps, confined, pattern) };
     byToken.set(actor.id, { actor, handlers });
     return handlers;

@@ -1,0 +1,83 @@
+// Tests the commands that create confined tokens and grants, and the daily commands with such a token.
+
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { createClient } from "../../src/client/client.ts";
+import type { DavitClient } from "../../src/client/types.ts";
+import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
+import { serve, until } from "../api/serving.ts";
+import { Harness } from "./harness.ts";
+
+const COMPOSE = `name: shop
+services:
+  web:
+    image: web:v1
+    ports: ["8080:80"]
+    volumes: ["./html:/html:ro", "data:/data"]
+    secrets: [key]
+volumes: { data: {} }
+secrets: { key: { file: key.txt } }
+`;
+
+async function setUp() {
+  const { backend, client, url } = await serve();
+  const node = backend.model.node("n1");
+  const status = backend.model.state.nodeStatus.get(node) ?? expect.fail("the node has no status");
+  backend.model.state.nodeStatus.set(node, { ...status, protocol: PROTOCOL_VERSION });
+  const cwd = mkdtempSync(join(tmpdir(), "davit-confined-"));
+  onTestFinished(() => rmSync(cwd, { recursive: true }));
+  mkdirSync(join(cwd, "html"));
+  const hello = 'export default { fetch: () => new Response("hello") };';
+  const files = { "compose.yaml": COMPOSE, "key.txt": "x", "html/index.html": "x", "hello.ts": hello };
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text);
+  const runAs = (caller: DavitClient) => async (line: string) => {
+    const cli = new Harness({ client: caller, cwd });
+    let code: number | undefined;
+    void cli.run(...line.split(" ")).then((result) => (code = result));
+    await until(() => (backend.run(100), code !== undefined), Infinity);
+    return { code, stdout: cli.stdout, stderr: cli.stderr };
+  };
+  const admin = runAs(client);
+  const confinedTo = async (stack: string) => {
+    const { stdout, stderr } = await admin(`token create ci --stack ${stack} --confined`);
+    return { stderr, ci: runAs(createClient({ kind: "url", url, token: stdout.trim() })) };
+  };
+  return { admin, confinedTo };
+}
+
+test("a refused deployment prints the command that grants it, and the daily commands work afterwards", async () => {
+  const { admin, confinedTo } = await setUp();
+  const { ci } = await confinedTo("shop");
+  const [, command = ""] = /ask an admin for: davit (.*)/.exec((await ci("deploy")).stderr) ?? [];
+  expect(await admin(command)).toMatchObject({ code: 0, stdout: "shop has the grants port=8080\n" });
+  const changes = ["deploy", "service update shop_web --image web:v2", "service rollback shop_web", "stop", "start"];
+  const reads = ["ps", "status", "events", "node ls", "volume ls", "secret ls", "image ls", "grant ls", "limits"];
+  for (const line of [...changes, ...reads, "stack rm shop"])
+    expect({ line, ...(await ci(line)) }).toMatchObject({ line, code: 0, stderr: expect.any(String) });
+  expect((await ci("limits --stack blog")).stderr).toContain("is for the stack shop, but this is blog");
+});
+
+test("a function needs a token for its own stack, and a grant for its host name", async () => {
+  const { admin, confinedTo } = await setUp();
+  const { ci: other } = await confinedTo("hello");
+  expect((await other("function deploy hello.ts --host hello.test")).stderr).toContain(
+    "is for the stack hello, but this is fn-hello",
+  );
+  await admin("token revoke ci");
+  const { ci } = await confinedTo("fn-*");
+  await admin("grant add fn-* host=*.test");
+  expect(await ci("function deploy hello.ts --host hello.test --detach")).toMatchObject({ code: 0 });
+});
+
+test("the commands warn of an unconfined deployer, of missing grants, and of a grant that opens a node", async () => {
+  const { admin, confinedTo } = await setUp();
+  expect((await admin("token create old --role deployer --stack shop")).stderr).toContain("can become root");
+  await admin("deploy");
+  expect((await confinedTo("shop")).stderr).toContain("davit grant add shop port=8080");
+  expect((await admin("token ls")).stdout).toContain("confined deployer of shop");
+  expect((await admin("grant add shop bind=/srv")).stderr).toContain("may be able to control its node");
+  expect((await admin("grant rm shop bind=/srv")).stdout).toBe("shop has no grants\n");
+  expect((await admin("grant add shop")).stderr).toContain("at least one grant");
+});
