@@ -14,6 +14,11 @@ const PRIORITY_FILE = "10-davit-priority.conf";
  * they run outside the agent's systemd unit (see low-priority.ts).
  */
 const WEIGHTS = "CPUWeight=10000\nIOWeight=500";
+/**
+ * The CPU weight of Docker and containerd. With the default of 100, a busy agent on a slow host leaves them a hundredth
+ * of the processor. Docker then misses the agent's pings, and the node's tasks are replaced.
+ */
+const ENGINE_WEIGHT = "CPUWeight=1000";
 
 /**
  * Returns the drop-in's settings for each unit. `userId` is the numeric ID of the user `davit`, which the coordinator
@@ -26,6 +31,8 @@ function prioritySettings(userId: string): Readonly<Record<string, string>> {
     // Unit files from earlier versions lack StartLimitIntervalSec and OOMScoreAdjust, and an upgrade does not rewrite
     // them.
     "davit.service": `[Unit]\nStartLimitIntervalSec=0\n[Service]\nOOMScoreAdjust=-800\n${WEIGHTS}\nMemoryLow=192M`,
+    "docker.service": `[Service]\n${ENGINE_WEIGHT}`,
+    "containerd.service": `[Service]\n${ENGINE_WEIGHT}`,
     "ssh.service": sshServer,
     "sshd.service": sshServer,
     [`user-${userId}.slice`]: `[Slice]\n${WEIGHTS}\nMemoryLow=32M`,
