@@ -7,7 +7,7 @@ import { PEER_INTERVAL_MS } from "../../workers/agent/peers/peers.ts";
 import { settle } from "../fakes/fake-clock.ts";
 import { taskId } from "./agent-world.ts";
 import { until } from "./link.ts";
-import { endpoint, keys, nodeOf, PEER, PeerWorld, type Queue, SELF } from "./peer-world.ts";
+import { acknowledgementCount, endpoint, keys, nodeOf, PEER, PeerWorld, type Queue, SELF } from "./peer-world.ts";
 
 let world: PeerWorld;
 beforeEach(() => {
@@ -15,12 +15,14 @@ beforeEach(() => {
 });
 
 /** Sends a challenge as the first peer that the node dialled, and waits for the node's answer. */
-async function challenged(): Promise<{ readonly stream: Queue; readonly frames: { readonly type: string }[] }> {
+async function challenged(
+  fields: object = {},
+): Promise<{ readonly stream: Queue; readonly frames: { readonly type: string }[] }> {
   const [stream] = world.links.dialled;
   if (stream === undefined) throw new Error("it speaks to its peers");
   const frames: { readonly type: string }[] = [];
   stream.onFrame((frame) => void frames.push(frame));
-  stream.send({ type: "challenge", nonce: "1234" });
+  stream.send({ type: "challenge", nonce: "1234", ...fields });
   await until("it answers", () => frames.length > 0);
   return { stream, frames };
 }
@@ -91,6 +93,78 @@ describe("a peer that falls silent", () => {
     expect(first).toBeLessThanOrEqual(64 * 2);
     await world.clock.advance(3 * PEER_INTERVAL_MS);
     expect(new Set(world.links.tried).size).toBe(150);
+  });
+});
+
+describe("heartbeats", () => {
+  /** Connects the node and one peer in both directions. Returns a function that lets a second pass. */
+  async function connected(challenge: object) {
+    await world.begin(nodeOf(SELF, 1), nodeOf(PEER, 2));
+    const incoming = await world.authenticatedStream(2);
+    const { stream } = await challenged(challenge);
+    const types: string[] = [];
+    const peer = { isUp: true };
+    stream.onFrame(({ type }) => {
+      types.push(type);
+      if (type === "ready" && peer.isUp) stream.send({ type: "heard" });
+    });
+    stream.send({ type: "heard" });
+    const pass = async (seconds: number): Promise<readonly string[]> => {
+      for (let second = 0; second < seconds; second++) {
+        if (peer.isUp) incoming.send({ type: "same" });
+        await world.clock.advance(1_000);
+      }
+      return types.splice(0);
+    };
+    await pass(1);
+    return { incoming, stream, peer, pass };
+  }
+
+  test("while nothing changes, a node sends a heartbeat each second and its ready tasks every 30 seconds", async () => {
+    const { pass } = await connected({ acceptsHeartbeats: true });
+    const types = await pass(60);
+    expect([types.length, types.filter((type) => type === "ready").length]).toEqual([60, 2]);
+  });
+
+  test("an agent of 0.2.0 gets no heartbeats, but the ready tasks twice a second", async () => {
+    const { pass } = await connected({});
+    expect(await pass(2)).toEqual(["ready", "ready", "ready", "ready"]);
+  });
+
+  test("a peer's heartbeats keep its last report in force, and are not acknowledged", async () => {
+    world.endpoints = [endpoint(PEER, 2, "waiting"), endpoint(PEER, 4)];
+    const { incoming, pass } = await connected({ acceptsHeartbeats: true });
+    await pass(20);
+    expect([world.standing(2), world.standing(4), world.links.tried]).toEqual(["in", "waiting", []]);
+    expect(acknowledgementCount(incoming)).toBe(2);
+  });
+
+  test("a peer stream is closed if it sends a heartbeat before any report", async () => {
+    await world.begin();
+    const stream = await world.connect();
+    stream.send({ type: "same" });
+    await settle();
+    expect(stream.closed).toBeDefined();
+  });
+
+  test("a node closes its stream to a peer that has fallen silent and acknowledges nothing", async () => {
+    const { stream, peer, pass } = await connected({ acceptsHeartbeats: true });
+    peer.isUp = false;
+    await pass(5);
+    expect(stream.closed).toBeDefined();
+  });
+
+  test("the endpoints of a dead peer leave load balancing 2.25 seconds after its last report, also the second time", async () => {
+    await world.begin(nodeOf(SELF, 1), nodeOf(PEER, 2));
+    const stream = await world.authenticatedStream(2);
+    world.links.isThere = false;
+    for (let outage = 0; outage < 2; outage++) {
+      await world.clock.advance(2_249);
+      expect(world.standing(2)).toBe("in");
+      await world.clock.advance(1);
+      expect(world.standing(2)).toBe("waiting");
+      await world.reportReady(stream, 2);
+    }
   });
 });
 

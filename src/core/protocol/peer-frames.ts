@@ -1,7 +1,8 @@
 // Defines the frames and limits with which agents report the readiness of their own tasks to each other, one JSON text
 // per line. In the handshake, the receiver sends a challenge, and the publisher replies with its token (frame type
 // `speak`). The publisher then sends `ready` frames. The receiver acknowledges the token and each `ready` frame (frame
-// type `heard`). Pure.
+// type `heard`). While its tasks do not change, the publisher sends heartbeats (frame type `same`), which are not
+// acknowledged. Pure.
 
 /** TCP port on each node's mesh address. */
 export const PEER_PORT = 7_375;
@@ -13,8 +14,8 @@ export const MAX_PEER_TOKEN_CHARS = 4_096;
 /** The scope of a publisher's token. */
 export const PEER_SCOPE = "peer:ready";
 
-/** The publisher's token must contain `nonce`. */
-export type PeerChallenge = { readonly type: "challenge"; readonly nonce: string };
+/** The publisher's token must contain `nonce`. Agents up to 0.2.0 do not send `acceptsHeartbeats`. */
+export type PeerChallenge = { readonly type: "challenge"; readonly nonce: string; readonly acceptsHeartbeats?: true };
 /**
  * `token` is a JWT signed with the publisher's own key. Its claim `iss` is the publisher's node ID, `aud` is the
  * receiver's node ID, `scope` is `PEER_SCOPE`, and `challenge` is the receiver's nonce.
@@ -22,9 +23,11 @@ export type PeerChallenge = { readonly type: "challenge"; readonly nonce: string
 export type PeerAuth = { readonly type: "speak"; readonly token: string };
 /** The IDs of all of the publisher's ready tasks. Its other tasks are not ready. */
 export type PeerReady = { readonly type: "ready"; readonly tasks: readonly string[] };
+/** The last `ready` frame on this stream is still true. */
+export type PeerHeartbeat = { readonly type: "same" };
 export type PeerAck = { readonly type: "heard" };
 
-export type PeerFrame = PeerChallenge | PeerAuth | PeerReady | PeerAck;
+export type PeerFrame = PeerChallenge | PeerAuth | PeerReady | PeerHeartbeat | PeerAck;
 
 const TASK_ID = /^[0-9a-z]{25}$/;
 

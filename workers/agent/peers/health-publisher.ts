@@ -1,6 +1,6 @@
 // Sends this node's ready tasks to the other agents. It keeps one stream to each peer and reconnects when the stream
-// closes or stops responding. The full list is sent immediately on a change, and also at every interval. In the
-// protocol, a "speak" frame authenticates this node, and "heard" is the peer's acknowledgement.
+// closes or stops responding. The full list is sent immediately on a change, and short heartbeats in between. In the
+// protocol, a "speak" frame authenticates this node, "same" is a heartbeat, and "heard" is the peer's acknowledgement.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
@@ -9,6 +9,7 @@ import { readTextField } from "../../../src/core/protocol/peer-frames.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { PeerStream } from "../../../src/ports/peer-links.ts";
+import { HEARTBEAT_INTERVALS } from "./peer-health.ts";
 
 const FIRST_RECONNECT_MS = 200;
 const MAX_RECONNECT_MS = 2_000;
@@ -16,6 +17,8 @@ const MAX_RECONNECT_MS = 2_000;
 const MIN_REPORT_INTERVAL_MS = 50;
 /** A stream counts as dead after this many intervals without a response. */
 const TIMEOUT_INTERVALS = 6;
+/** The longest time between full reports. Only they are acknowledged, so only they show that a stream still works. */
+const FULL_REPORT_INTERVAL_MS = 30_000;
 /** A peer counts as unreachable when all new connections to it have failed for this long. */
 const UNREACHABLE_AFTER_MS = 5_000;
 /**
@@ -27,7 +30,7 @@ const TEST_CONNECTION_INTERVAL_MS = 10_000;
 export type HealthPublisherContext = {
   readonly clock: Clock;
   readonly log: Log;
-  /** The time between two periodic reports. */
+  /** The time between two periodic reports to a peer that accepts no heartbeats. */
   readonly intervalMs: number;
   /** Returns a random number between 0 and 1, for jitter. */
   readonly randomFraction: () => number;
@@ -35,7 +38,9 @@ export type HealthPublisherContext = {
   /** Returns the signed token that answers a peer's challenge. */
   readonly sign: (to: NodeId, challenge: string) => Promise<string>;
   /** Returns the ids of the ready tasks, or undefined while they are unknown. */
-  readonly readyTaskIds: () => readonly string[] | undefined;
+  readonly readyTaskIds: () => ReadonlySet<string> | undefined;
+  /** Whether the peer's own reports arrive, which shows that the network between the two nodes works. */
+  readonly isLive: (peer: NodeId) => boolean;
 };
 
 export class HealthPublisher {
@@ -68,10 +73,10 @@ export class HealthPublisher {
   readinessChanged(): void {
     if (this.#throttleTimer !== undefined) return;
     const waitMs = this.#publishedAtMs + MIN_REPORT_INTERVAL_MS - this.#context.clock.bootMs();
-    if (waitMs <= 0) return this.publish();
+    if (waitMs <= 0) return this.#publish();
     this.#throttleTimer = this.#context.clock.after(waitMs, () => {
       this.#throttleTimer = undefined;
-      this.publish();
+      this.#publish();
     });
   }
 
@@ -94,8 +99,15 @@ export class HealthPublisher {
     this.#connections.clear();
   }
 
-  /** Sends the report to every peer. Call it at every interval. */
-  publish(): void {
+  /** Sends every peer a heartbeat or a full report. Returns the time until it must be called again. */
+  keepAlive(): number {
+    const connections = [...this.#connections.values()].map(({ connection }) => connection);
+    for (const connection of connections) connection.keepAlive();
+    const hasOldPeer = connections.some((connection) => !connection.acceptsHeartbeats);
+    return this.#context.intervalMs * (hasOldPeer ? 1 : HEARTBEAT_INTERVALS);
+  }
+
+  #publish(): void {
     this.#publishedAtMs = this.#context.clock.bootMs();
     for (const { connection } of this.#connections.values()) connection.publish();
   }
@@ -108,7 +120,11 @@ class PeerConnection {
   #stream: PeerStream | undefined;
   #isAuthenticated = false;
   #isStopped = false;
+  /** From the peer's last challenge. */
+  #acceptsHeartbeats = true;
+  /** The last time at which the stream was known or assumed to work. */
   #lastResponseMs = 0;
+  #reportedAtMs = Number.NEGATIVE_INFINITY;
   #dialedAtMs = 0;
   #dialFailingSinceMs: number | undefined;
   #isUnreachable = false;
@@ -124,6 +140,10 @@ class PeerConnection {
 
   get isUnreachable(): boolean {
     return this.#isUnreachable;
+  }
+
+  get acceptsHeartbeats(): boolean {
+    return this.#acceptsHeartbeats;
   }
 
   async #dial(): Promise<PeerStream> {
@@ -162,12 +182,25 @@ class PeerConnection {
         this.#stream = stream;
         this.#isAuthenticated = false;
         this.#unacknowledgedCount = 0;
+        this.#reportedAtMs = Number.NEGATIVE_INFINITY;
         this.#lastResponseMs = clock.bootMs();
         stream.onClose((reason) => this.#handleClose(stream, reason));
         stream.onFrame((frame) => this.#handleFrame(stream, frame));
       },
       (error: unknown) => this.#scheduleReconnect(reasonOf(error)),
     );
+  }
+
+  /** Sends a heartbeat. Sends a full report instead if it is in doubt whether the stream works. */
+  keepAlive(): void {
+    const { clock, isLive } = this.#context;
+    const nowMs = clock.bootMs();
+    const isReportCurrent = this.#unacknowledgedCount === 0 && nowMs - this.#reportedAtMs < FULL_REPORT_INTERVAL_MS;
+    if (this.#stream === undefined || !this.#acceptsHeartbeats || !isReportCurrent || !isLive(this.#peer.nodeId))
+      return this.publish();
+    this.#lastResponseMs = nowMs;
+    this.#testConnectionWhenDue();
+    this.#stream.send({ type: "same" });
   }
 
   publish(): void {
@@ -180,7 +213,8 @@ class PeerConnection {
     const tasks = this.#isAuthenticated ? readyTaskIds() : undefined;
     if (tasks === undefined) return;
     this.#unacknowledgedCount += 1;
-    stream.send({ type: "ready", tasks });
+    this.#reportedAtMs = clock.bootMs();
+    stream.send({ type: "ready", tasks: [...tasks] });
   }
 
   /** Also true while there is no stream to the peer. */
@@ -208,6 +242,7 @@ class PeerConnection {
     }
     const nonce = frame.type === "challenge" ? readTextField(frame, "nonce") : undefined;
     if (nonce === undefined) return stream.close("the peer uses another protocol");
+    this.#acceptsHeartbeats = "acceptsHeartbeats" in frame && frame.acceptsHeartbeats === true;
     this.#context
       .sign(this.#peer.nodeId, nonce)
       .then((token) => {

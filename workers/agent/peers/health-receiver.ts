@@ -1,6 +1,7 @@
 // Receives task readiness reports from other agents. A peer authenticates with a "speak" frame, which carries a signed
-// token. Each accepted frame is acknowledged with a "heard" frame. Only one report format is accepted. Streams, message
-// sizes and rates are limited, so a compromised peer can do little more than send false reports about its own tasks.
+// token. The token and each report are acknowledged with a "heard" frame. A heartbeat ("same") repeats the last report.
+// Streams, message sizes and rates are limited, so a compromised peer can do little more than send false reports about
+// its own tasks.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
@@ -79,6 +80,7 @@ class IncomingStream {
   readonly #events: { readonly onAuthenticated: () => void; readonly onClosed: () => void };
   readonly #nonce: string;
   #state: "unauthenticated" | "authenticating" | "authenticated" | "closed" = "unauthenticated";
+  #lastReport: ReadonlySet<string> | undefined;
   #reportCount = 0;
   #windowStartMs = 0;
 
@@ -105,7 +107,7 @@ class IncomingStream {
       this.#events.onClosed();
     });
     this.#stream.onFrame((frame) => this.#handleFrame(frame));
-    this.#stream.send({ type: "challenge", nonce: this.#nonce });
+    this.#stream.send({ type: "challenge", nonce: this.#nonce, acceptsHeartbeats: true });
   }
 
   #handleFrame(frame: { readonly type: string }): void {
@@ -117,11 +119,14 @@ class IncomingStream {
       );
       return;
     }
-    const tasks = this.#state === "authenticated" ? parseReadyTasks(frame) : undefined;
+    const isHeartbeat = frame.type === "same";
+    const report = this.#state === "authenticated" ? parseReadyTasks(frame) : undefined;
+    const tasks = isHeartbeat ? this.#lastReport : report;
     if (tasks === undefined) return this.#disconnect(`unknown message: ${JSON.stringify(frame.type).slice(0, 40)}`);
     if (this.#exceedsRateLimit()) return this.#disconnect("too many messages");
+    this.#lastReport = tasks;
     this.#context.onReport(this.#peer.nodeId, tasks);
-    this.#stream.send({ type: "heard" });
+    if (!isHeartbeat) this.#stream.send({ type: "heard" });
   }
 
   async #authenticate(token: string): Promise<void> {

@@ -6,11 +6,10 @@
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { Endpoint, EndpointState } from "../../../src/core/model/routes.ts";
 
-/**
- * A peer counts as silent after this many intervals without a report: two missed reports, plus half an interval for
- * delays.
- */
-const SILENCE_INTERVALS = 2.5;
+/** A peer sends a heartbeat after this many intervals. A heartbeat counts as a report. */
+export const HEARTBEAT_INTERVALS = 2;
+/** A peer counts as silent after this many intervals without a report. TCP can resend a lost heartbeat in that time. */
+const SILENCE_INTERVALS = HEARTBEAT_INTERVALS + 1.5;
 /**
  * How long a silent peer's last report can keep a task marked as not ready. The limit applies only while the
  * coordinator is connected and can provide newer state.
@@ -39,7 +38,7 @@ export class PeerHealth {
     const hasChanged =
       !this.isLive(nodeId, nowMs) ||
       previousReport === undefined ||
-      previousReport.tasks.symmetricDifference(tasks).size > 0;
+      (previousReport.tasks !== tasks && previousReport.tasks.symmetricDifference(tasks).size > 0);
     this.#reports.set(nodeId, { tasks, receivedAtMs: nowMs });
     return hasChanged;
   }
@@ -53,13 +52,16 @@ export class PeerHealth {
 
   isLive(nodeId: NodeId, nowMs: number): boolean {
     const report = this.#reports.get(nodeId);
-    return report !== undefined && nowMs - report.receivedAtMs < this.#silenceMs;
+    return report !== undefined && nowMs < report.receivedAtMs + this.#silenceMs;
   }
 
-  /** Whether a peer has not reported for long enough that its endpoints should be probed. */
-  isSilent(nodeId: NodeId, nowMs: number): boolean {
-    const lastMs = this.#reports.get(nodeId)?.receivedAtMs ?? this.#addedAtMs.get(nodeId);
-    return lastMs !== undefined && nowMs - lastMs >= this.#silenceMs;
+  /** Returns the time from which a peer's endpoints should be probed, unless it reports again. */
+  silentFromMs(nodeId: NodeId): number {
+    return (this.#reports.get(nodeId)?.receivedAtMs ?? this.#addedAtMs.get(nodeId) ?? Infinity) + this.#silenceMs;
+  }
+
+  get hasFailedProbes(): boolean {
+    return this.#failures.size > 0;
   }
 
   /** Records the result of a probe. Returns true if the endpoint's reachability changed. */

@@ -15,7 +15,7 @@ import { HealthReceiver } from "./health-receiver.ts";
 import { PeerHealth } from "./peer-health.ts";
 import { HealthPublisher } from "./health-publisher.ts";
 
-/** How often an agent reports its ready tasks when nothing changes. */
+/** How often the endpoints of a silent peer are probed, and how often agents up to 0.2.0 need a report. */
 export const PEER_INTERVAL_MS = 500;
 const ACK_POLL_MS = 50;
 /** The limit on concurrent probes. */
@@ -58,6 +58,9 @@ export class Peers {
   readonly #publisher: HealthPublisher;
   #mesh: MeshRoutes | undefined;
   #timer: Timer | undefined;
+  #probeTimer: Timer | undefined;
+  /** The time of the last round of probes, even if it had nothing to probe. */
+  #probedAtMs = Number.NEGATIVE_INFINITY;
   #isStopped = false;
   readonly #probing = new Set<string>();
   /** The IDs of the tasks whose state differed from the routes at the last comparison, joined by commas. */
@@ -72,6 +75,7 @@ export class Peers {
     this.#health = new PeerHealth(this.#intervalMs);
     const onReport = (from: NodeId, tasks: ReadonlySet<string>): void => {
       if (this.#health.recordReport(from, tasks, clock.bootMs())) this.#notifyIfChanged();
+      this.#scheduleProbes();
     };
     this.#receiver = new HealthReceiver({
       nodeId,
@@ -89,10 +93,8 @@ export class Peers {
       randomFraction,
       dial: (address) => links.dial(address),
       sign: (to, challenge) => signer.sign(claimsFor(nodeId, to, challenge, clock.nowMs())),
-      readyTaskIds: () => {
-        const tasks = readyTaskIds();
-        return tasks === undefined ? undefined : [...tasks];
-      },
+      readyTaskIds,
+      isLive: (peer) => this.#health.isLive(peer, clock.bootMs()),
     });
   }
 
@@ -107,6 +109,7 @@ export class Peers {
     this.#receiver.retain(ids);
     this.#publisher.retain(peers);
     this.#timer ??= clock.after(0, () => void this.#runInterval());
+    this.#scheduleProbes();
   }
 
   get unreachablePeers(): readonly NodeId[] {
@@ -140,6 +143,7 @@ export class Peers {
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
+    this.#probeTimer?.cancel();
     this.#publisher.stop();
     this.#context.links.close();
   }
@@ -168,18 +172,37 @@ export class Peers {
         : links.listenAt(self.meshAddress, (stream, from) => this.#receiver.accept(stream, from));
     await listening.catch((error: unknown) => log.warn("cannot listen to peers", { reason: reasonOf(error) }));
     if (this.#isStopped) return;
-    this.#publisher.publish();
-    this.#probeSilentPeers();
+    const delayMs = this.#publisher.keepAlive();
     // A node without peers stops the timer until it gets some.
-    this.#timer =
-      this.#peers().length === 0 ? undefined : clock.after(this.#intervalMs, () => void this.#runInterval());
+    this.#timer = this.#peers().length === 0 ? undefined : clock.after(delayMs, () => void this.#runInterval());
+  }
+
+  /**
+   * Schedules a round of probes for the moment at which a peer falls silent, and after each interval while one is
+   * silent. Each report postpones that moment, so the timer does not fire in a healthy cluster.
+   */
+  #scheduleProbes(): void {
+    const { clock } = this.#context;
+    this.#probeTimer?.cancel();
+    const nextRoundMs = this.#probedAtMs + this.#intervalMs;
+    const times = this.#peers()
+      .map(({ nodeId }) => this.#health.silentFromMs(nodeId))
+      .map((silentFromMs) => (silentFromMs > this.#probedAtMs ? silentFromMs : nextRoundMs));
+    // After a silence, one more round discards the results of the probes.
+    if (this.#probing.size > 0 || this.#health.hasFailedProbes) times.push(nextRoundMs);
+    if (times.length === 0 || this.#isStopped) return;
+    this.#probeTimer = clock.after(Math.max(1, Math.ceil(Math.min(...times) - clock.bootMs())), () => {
+      this.#probeSilentPeers();
+      this.#scheduleProbes();
+    });
   }
 
   #probeSilentPeers(): void {
     const { clock, endpoints } = this.#context;
     const nowMs = clock.bootMs();
+    this.#probedAtMs = nowMs;
     const silentPeers = new Set(
-      this.#peers().flatMap((peer) => (this.#health.isSilent(peer.nodeId, nowMs) ? [peer.nodeId] : [])),
+      this.#peers().flatMap(({ nodeId }) => (nowMs >= this.#health.silentFromMs(nodeId) ? [nodeId] : [])),
     );
     const candidates =
       silentPeers.size === 0
