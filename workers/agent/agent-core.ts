@@ -221,9 +221,9 @@ export class AgentCore implements SessionShared {
 
   #engineWorker(): EngineWorker {
     return {
-      resume: () => {
+      resume: (wasUnavailable) => {
         // After a restart, Docker may have recreated its own firewall rules in front of davit's.
-        this.#network.wake();
+        if (wasUnavailable) this.#network.recheck();
         this.#reconciler.resume();
         this.#outage.end();
       },

@@ -6,7 +6,7 @@ import type { Log } from "../../../src/ports/log.ts";
 import type { NetworkView } from "../../../src/ports/node-network.ts";
 import { Conntrack } from "../../../workers/agent/network/firewall/conntrack.ts";
 import type { DockerFirewall } from "../../../workers/agent/network/firewall/docker-firewall.ts";
-import type { FirewallHost } from "../../../workers/agent/network/firewall/firewall-host.ts";
+import type { FirewallHost, RuleWatcher } from "../../../workers/agent/network/firewall/firewall-host.ts";
 import { findForwardingFault, parseForwardChains } from "../../../workers/agent/network/firewall/forward-filter.ts";
 import { FirewallController } from "../../../workers/agent/network/firewall/firewall-controller.ts";
 import { planFirewall } from "../../../workers/agent/network/firewall/plan-firewall.ts";
@@ -77,9 +77,13 @@ class FakeHost implements FirewallHost {
     this.chain = argv[3] === "-D" ? this.chain.replace(rule, "") : this.chain + rule;
     return Promise.resolve();
   }
-  watchRules(onChange: () => void): { close(): void } {
+  readonly ruleWatcher = {
+    changeCount: undefined as number | undefined,
+    close: () => (this.onChange = () => undefined),
+  };
+  watchRules(onChange: () => void): RuleWatcher {
     this.onChange = onChange;
-    return { close: () => (this.onChange = () => undefined) };
+    return this.ruleWatcher;
   }
   onBridge: () => void = () => undefined;
   watchBridge(onChange: () => void): { close(): void } {
@@ -462,6 +466,18 @@ describe("the forward chain of the host's own firewall", () => {
     host.forwardChain = chain("drop", 'iifname "davit*" accept');
     await part.apply(viewOf([]));
     expect(part.failure).toBeUndefined();
+  });
+
+  test("while no other program changes a rule, davit reads the host's firewall chains only every five minutes", async () => {
+    host.ruleWatcher.changeCount = 1;
+    await part.apply(viewOf([]));
+    host.forwardChain = chain("drop");
+    await clock.advance(299_000);
+    await part.apply(viewOf([]));
+    expect(part.failure).toBeUndefined();
+    host.ruleWatcher.changeCount = 2;
+    await part.apply(viewOf([]));
+    expect(part.failure).toContain("'inet filter forward' drops");
   });
 
   test("after 'iptables -F' has removed Docker's rules, davit advises restarting Docker", () => {

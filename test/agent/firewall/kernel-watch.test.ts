@@ -25,6 +25,16 @@ test("deleting an nftables table or a rule in Docker's chain triggers a firewall
   expect(lines.map(RULE_CHANGES.isRelevant)).toEqual([true, true, false]);
 });
 
+test("every change to another program's rules is counted, but a change inside davit's own tables is not", () => {
+  const foreign = ["add rule inet filter forward drop", "add table ip davit", "add chain ip davits forward"];
+  const own = [
+    "add element ip davit x { 10.0.0.1 }",
+    "delete rule ip davit_mesh tunnel_guard handle 4",
+    "# new generation 85 by process 3839 (nft)",
+  ];
+  expect([...foreign, ...own].filter((line) => RULE_CHANGES.isCounted?.(line))).toEqual(foreign);
+});
+
 test("a kernel change triggers a firewall check, and when a monitor process exits, it is restarted and the firewall is checked again", async () => {
   let looks = 0;
   const { promise, resolve } = Promise.withResolvers<void>();

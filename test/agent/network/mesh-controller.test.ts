@@ -2,7 +2,7 @@
 // more often than its mesh.
 
 import { expect, test } from "vitest";
-import type { MeshRoutes } from "../../../src/core/model/routes.ts";
+import type { MeshNode, MeshRoutes } from "../../../src/core/model/routes.ts";
 import type { NodeAssignment } from "../../../src/core/model/assignments.ts";
 import { MeshController } from "../../../workers/agent/network/mesh/mesh-controller.ts";
 import { NODE } from "../agent-world.ts";
@@ -24,6 +24,9 @@ class Mesh {
   isBroken = false;
   /** Simulates that another program deletes a routing rule. */
   deleteRule = (): void => {};
+  readonly watcher = { changeCount: 1, close: (): void => {} };
+  /** What the host names of nodes resolve to. */
+  address = "192.0.2.7";
   #programs = 0;
   readonly #part = new MeshController({
     run: () => {
@@ -31,7 +34,7 @@ class Mesh {
       return Promise.resolve({ exitCode: this.isBroken ? 1 : 0, stdout: "[]", stderr: "broken" });
     },
     clock: this.clock,
-    lookup: () => Promise.resolve(undefined),
+    lookup: () => Promise.resolve(this.address),
     log: silentLog,
     keyPath: "/nowhere/mesh.key",
     directory: "/nowhere/mesh",
@@ -41,7 +44,7 @@ class Mesh {
     recheckIntervalMs: 25_000,
     watchKernel: (onDeletion) => {
       this.deleteRule = onDeletion;
-      return () => {};
+      return this.watcher;
     },
   });
 
@@ -65,6 +68,32 @@ test("while the mesh configuration is unchanged, the agent reconciles the mesh o
   expect(await mesh.reconciles()).toBe(false);
   await mesh.clock.advance(1);
   expect(await mesh.reconciles()).toBe(true);
+});
+
+test("while the kernel reports no change, the agent checks the mesh only every five minutes", async () => {
+  const mesh = new Mesh();
+  mesh.watch(() => {});
+  await mesh.reconciles();
+  await mesh.clock.advance(299_999);
+  expect(await mesh.reconciles()).toBe(false);
+  await mesh.clock.advance(1);
+  expect(await mesh.reconciles()).toBe(true);
+});
+
+test("the agent checks the mesh at its next periodic check after the kernel reports a change or a peer's name gets another address", async () => {
+  const mesh = new Mesh();
+  const peer = { nodeId: "other", name: "n2", endpoint: { host: "n2.example", port: 51_820 } } as MeshNode;
+  const withPeer = { ...MESH, nodes: [peer] };
+  mesh.watch(() => {});
+  await mesh.reconciles(withPeer);
+  mesh.watcher.changeCount++;
+  expect(await mesh.reconciles(withPeer)).toBe(false);
+  await mesh.clock.advance(25_000);
+  expect(await mesh.reconciles(withPeer)).toBe(true);
+  await mesh.clock.advance(25_000);
+  expect(await mesh.reconciles(withPeer)).toBe(false);
+  mesh.address = "192.0.2.8";
+  expect(await mesh.reconciles(withPeer)).toBe(true);
 });
 
 test("the mesh is reconciled immediately when the mesh or the node changes", async () => {

@@ -1,6 +1,7 @@
 // Tests how often the agent checks the node's network when nothing changes, on fast and on very slow hosts.
 
 import { expect, test } from "vitest";
+import { asId } from "../../../src/core/model/ids.ts";
 import type { NetworkView } from "../../../src/ports/node-network.ts";
 import { NetworkStages } from "../../../workers/agent/network/network-driver.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
@@ -8,9 +9,13 @@ import { silentLog } from "../../fakes/silent-log.ts";
 
 const HOUR_MS = 3_600_000;
 
+function viewWith(network: string): NetworkView {
+  return { tasks: [], services: [], networks: [{ name: network }] } as unknown as NetworkView;
+}
+
 function startDriver(passMs: number, outcome: "works" | "fails") {
   const clock = new FakeClock();
-  const view = { tasks: [], services: [], networks: [] } as unknown as NetworkView;
+  const input = { view: viewWith("first"), version: { epoch: 1, generation: 1 } };
   const seen = { passes: 0 };
   const apply = async () => {
     seen.passes++;
@@ -21,12 +26,12 @@ function startDriver(passMs: number, outcome: "works" | "fails") {
     controllers: [{ name: "mesh", apply, remove: () => Promise.resolve() }],
     clock,
     log: silentLog,
-    input: () => ({ view, version: { epoch: 1, generation: 1 } }),
+    input: () => ({ ...input }),
     onChange: () => undefined,
     onControllerApplied: () => undefined,
   });
   stages.wake();
-  return { clock, stages, seen };
+  return { clock, stages, seen, input };
 }
 
 test("a fast host checks its network every 30 seconds", async () => {
@@ -49,9 +54,41 @@ test.each([
 );
 
 test("a change of the network is applied at once during the pause after a slow check", async () => {
-  const { clock, stages, seen } = startDriver(8_000, "works");
+  const { clock, stages, seen, input } = startDriver(8_000, "works");
   await clock.advance(9_000);
+  input.view = viewWith("second");
   stages.wake();
   await clock.advance(1);
   expect(seen.passes).toBe(2);
+});
+
+test("new routes that give the same view are acknowledged without a pass, and do not postpone the periodic check", async () => {
+  const { clock, stages, seen, input } = startDriver(100, "works");
+  await clock.advance(20_000);
+  Object.assign(input, { view: viewWith("first"), version: { epoch: 1, generation: 2 } });
+  stages.wake();
+  await clock.advance(1);
+  expect([seen.passes, stages.appliedVersion?.generation]).toEqual([1, 2]);
+  await clock.advance(10_100);
+  expect(seen.passes).toBe(2);
+});
+
+test("an unchanged view is applied again at once if the host may have changed", async () => {
+  const { clock, stages, seen } = startDriver(100, "works");
+  await clock.advance(1_000);
+  stages.recheck();
+  await clock.advance(1);
+  expect(seen.passes).toBe(2);
+});
+
+test("a view is applied if only the port of the agent's listener for an idle service has changed", async () => {
+  const { clock, stages, seen, input } = startDriver(100, "works");
+  for (const port of [40_000, 40_001]) {
+    await clock.advance(1_000);
+    const activation = { address: "10.210.1.1", ports: new Map([[80, port]]) };
+    input.view = { ...input.view, activations: new Map([[asId<"service">("s".repeat(25)), activation]]) };
+    stages.wake();
+  }
+  await clock.advance(1);
+  expect(seen.passes).toBe(3);
 });

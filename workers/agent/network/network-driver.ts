@@ -12,7 +12,7 @@ import type { Clock } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import { Loop } from "../../../src/ports/loop.ts";
 import type { NetworkController, NetworkState, NetworkView } from "../../../src/ports/node-network.ts";
-import { tasksWithNetwork } from "./network-view.ts";
+import { isSameView, tasksWithNetwork } from "./network-view.ts";
 
 const FIRST_RETRY_MS = 500;
 /**
@@ -53,6 +53,11 @@ class NetworkDriver {
   /** The functions that end the controllers' watches. Undefined until the first view is applied. */
   #watches: readonly (() => void)[] | undefined;
   #retryMs = FIRST_RETRY_MS;
+  /** The view that every controller has applied without a problem. The same view is not applied again. */
+  #settledView: NetworkView | undefined;
+  /** From this time, the controllers run even if the view has not changed. */
+  #recheckAtMs = 0;
+  #isRecheckRequested = false;
   #appliedVersion: DocumentVersion | undefined;
   #readyTasks: ReadonlySet<TaskId> = new Set();
   /** For each controller that has a problem of any severity, the reason. */
@@ -95,7 +100,13 @@ class NetworkDriver {
     return { isConfiguredFor: (taskId) => readyTasks.has(taskId), reason: this.problem ?? waitReason };
   }
 
-  /** Requests a reconcile. Calls made before it starts are merged into one. */
+  /** Requests a reconcile even if the view has not changed, because the host may have. */
+  recheck(): void {
+    this.#isRecheckRequested = true;
+    this.wake();
+  }
+
+  /** Requests a reconcile if the view has changed. Calls made before it starts are merged into one. */
   wake(): void {
     if (this.#context.controllers.length === 0) {
       const input = this.#context.input();
@@ -115,8 +126,16 @@ class NetworkDriver {
   async #run(): Promise<number> {
     const input = this.#context.input();
     const startedMs = this.#context.clock.bootMs();
+    if (input !== undefined && this.#isSettled(input.view, startedMs)) {
+      this.#markApplied(input);
+      this.#context.onPassFinished(input);
+      return Math.ceil(this.#recheckAtMs - startedMs);
+    }
+    this.#isRecheckRequested = false;
     if (input !== undefined) {
-      this.#watches ??= this.#context.controllers.flatMap((controller) => controller.watch?.(() => this.wake()) ?? []);
+      this.#watches ??= this.#context.controllers.flatMap(
+        (controller) => controller.watch?.(() => this.recheck()) ?? [],
+      );
       if (await this.#applyAll(input)) this.#markApplied(input);
       this.#context.onPassFinished(input);
     }
@@ -126,17 +145,28 @@ class NetworkDriver {
     this.#retryMs = isHealthy ? FIRST_RETRY_MS : Math.min(this.#retryMs * 2, MAX_RETRY_MS);
     const tookMs = this.#context.clock.bootMs() - startedMs;
     const { factor, maxMs } = isHealthy ? PAUSE.recheck : PAUSE.retry;
-    return Math.max(waitMs, Math.min(factor * tookMs, maxMs));
+    const delayMs = Math.max(waitMs, Math.min(factor * tookMs, maxMs));
+    this.#recheckAtMs = startedMs + tookMs + delayMs;
+    return delayMs;
+  }
+
+  #isSettled(view: NetworkView, nowMs: number): boolean {
+    if (this.#settledView === undefined || this.#isRecheckRequested || nowMs >= this.#recheckAtMs) return false;
+    return isSameView(this.#settledView, view);
   }
 
   /** Runs every controller. Returns true if all of them applied this view or a newer one. */
   async #applyAll(initialInput: NetworkInput): Promise<boolean> {
     let areAllApplied = true;
+    let hasViewChanged = false;
+    this.#settledView = undefined;
     for (const controller of this.#context.controllers) {
       if (this.#loop.isStopped) return false;
       const { view } = this.#context.input() ?? initialInput;
+      hasViewChanged ||= !isSameView(initialInput.view, view);
       areAllApplied = (await this.#apply(controller, view)) && areAllApplied;
     }
+    if (!hasViewChanged && this.#problems.size === 0) this.#settledView = initialInput.view;
     return areAllApplied;
   }
 
@@ -231,9 +261,14 @@ export class NetworkStages {
     return this.#baseStage.state;
   }
 
-  /** Requests a reconcile. Calls made before it starts are merged into one. */
+  /** Requests a reconcile if the view has changed. Calls made before it starts are merged into one. */
   wake(): void {
     this.#baseStage.wake();
+  }
+
+  /** Requests a reconcile of the base stage even if the view has not changed, because the host may have. */
+  recheck(): void {
+    this.#baseStage.recheck();
   }
 
   stop(): void {

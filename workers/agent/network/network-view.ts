@@ -12,6 +12,7 @@ import type {
   ServiceRoutes,
   EndpointState,
 } from "../../../src/core/model/routes.ts";
+import { deepEqual } from "../../../src/core/model/canonical.ts";
 import { assertNever } from "../../../src/core/model/invariant.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { NodeAssignment, TaskAssignment } from "../../../src/core/model/assignments.ts";
@@ -67,6 +68,15 @@ export function networkView(
     challenges,
     tasks: [...tasks.values()].sort((a, b) => (a.taskId < b.taskId ? -1 : 1)),
   };
+}
+
+export function isSameView(a: NetworkView, b: NetworkView): boolean {
+  // `deepEqual` does not compare maps.
+  const comparable = ({ activations, ...rest }: NetworkView): unknown => [
+    rest,
+    [...(activations ?? [])].map(([serviceId, { address, ports }]) => [serviceId, address, [...ports]]),
+  ];
+  return deepEqual(comparable(a), comparable(b));
 }
 
 /** Returns the endpoints of all services in the routes. */

@@ -21,7 +21,7 @@ const PING_INTERVAL_MS = 2_000;
 /** A component that may run only while Docker responds. */
 export interface EngineWorker {
   /** Called when Docker responds and a full refresh has completed. */
-  resume(): void;
+  resume(wasUnavailable: boolean): void;
   pause(): void;
   /** Called when an attempt to reach Docker has failed. */
   onFailure(error: unknown): void;
@@ -120,11 +120,12 @@ export class EngineWatch {
     if (this.#unavailableReason !== undefined) this.#view.clearFacts();
     await this.#view.refresh();
     if (connection.signal.aborted) return;
-    if (this.#unavailableReason !== undefined)
+    const wasUnavailable = this.#unavailableReason !== undefined;
+    if (wasUnavailable)
       this.#log.info("connected to the container engine", { containers: this.#view.containers.length });
     this.#unavailableReason = undefined;
     onConnected();
-    this.#reconciler.resume();
+    this.#reconciler.resume(wasUnavailable);
     this.#clock.after(FULL_REFRESH_INTERVAL_MS, () => {
       if (!connection.signal.aborted) void this.#enqueue(connection, () => this.#refreshAll(connection, onConnected));
     });

@@ -9,11 +9,12 @@ import type { Log } from "../../../../src/ports/log.ts";
 import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
 import { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
 import { BRIDGE } from "../../plan/types.ts";
+import { CheckSchedule } from "../check-schedule.ts";
 import { activeEndpoints } from "./balance.ts";
 import { type Connection, type Conntrack, replyTupleOf } from "./conntrack.ts";
 import { planDockerAcceptRules, planDockerRuleRemoval } from "./docker-firewall.ts";
 import { nodeAddresses } from "./rule-inputs.ts";
-import type { FirewallHost } from "./firewall-host.ts";
+import type { FirewallHost, RuleWatcher } from "./firewall-host.ts";
 import { findForwardingFault } from "./forward-filter.ts";
 import { FIREWALL_TABLE } from "./names.ts";
 import { planFirewall } from "./plan-firewall.ts";
@@ -58,17 +59,17 @@ export type FirewallDeps = {
 export class FirewallController implements NetworkController {
   readonly name = "firewall";
   readonly #deps: FirewallDeps;
-  #watchers: readonly { close(): void }[] | undefined;
+  #watchers: { readonly rules: RuleWatcher; readonly bridge: { close(): void } } | undefined;
   #view: NetworkView | undefined;
   /** The last view for which stale connections were cleaned up. */
   #lastSweptView: NetworkView | undefined;
   /** The rules that are loaded in the kernel, or undefined if unknown. */
   #appliedRules: Ruleset | undefined;
   #isDockerFirewallOpen = false;
-  /** The times (since boot) of the last full reload and of the last check that the tables exist. */
+  /** The time (since boot) of the last full reload. */
   #reloadedAtMs = Number.NEGATIVE_INFINITY;
-  #checkedAtMs = Number.NEGATIVE_INFINITY;
-  #forwardingCheckedAtMs = Number.NEGATIVE_INFINITY;
+  readonly #tableChecks = new CheckSchedule(RULES_CHECK_INTERVAL_MS);
+  readonly #forwardingChecks = new CheckSchedule(RULES_CHECK_INTERVAL_MS);
   #forwardingFault: string | undefined;
   #bridgeIndex: string | undefined;
   #areLinksPrepared = false;
@@ -108,16 +109,16 @@ export class FirewallController implements NetworkController {
     });
   }
 
-  #watchHost(): readonly { close(): void }[] {
+  #watchHost(): { readonly rules: RuleWatcher; readonly bridge: { close(): void } } {
     const { host } = this.#deps;
     this.#resetBridgePolling();
-    return [
-      host.watchRules(() => void this.#checkRules()),
-      host.watchBridge(() => {
+    return {
+      rules: host.watchRules(() => void this.#checkRules()),
+      bridge: host.watchBridge(() => {
         this.#resetBridgePolling();
         void this.#checkBridge();
       }),
-    ];
+    };
   }
 
   remove(): Promise<void> {
@@ -140,7 +141,8 @@ export class FirewallController implements NetworkController {
   /** Stops the watchers and timers. The rules stay in place. */
   close(): void {
     this.#isClosed = true;
-    for (const watcher of this.#watchers ?? []) watcher.close();
+    this.#watchers?.rules.close();
+    this.#watchers?.bridge.close();
     this.#bridgeTimer?.cancel();
     this.#deferredCheck?.cancel();
   }
@@ -163,9 +165,9 @@ export class FirewallController implements NetworkController {
    */
   async #checkForwarding(): Promise<void> {
     const { host, clock } = this.#deps;
-    const isDue = clock.bootMs() - this.#forwardingCheckedAtMs >= RULES_CHECK_INTERVAL_MS;
-    if (!isDue && this.#forwardingFault === undefined) return;
-    this.#forwardingCheckedAtMs = clock.bootMs();
+    const changeCount = this.#watchers?.rules.changeCount;
+    if (!this.#forwardingChecks.isDue(clock.bootMs(), changeCount) && this.#forwardingFault === undefined) return;
+    this.#forwardingChecks.record(clock.bootMs(), changeCount);
     this.#forwardingFault = findForwardingFault(await host.readForwardChains());
   }
 
@@ -303,10 +305,11 @@ export class FirewallController implements NetworkController {
    */
   async #tableExists(): Promise<boolean> {
     const { host, log, clock } = this.#deps;
-    if (clock.bootMs() - this.#checkedAtMs < RULES_CHECK_INTERVAL_MS) return true;
-    this.#checkedAtMs = clock.bootMs();
+    const changeCount = this.#watchers?.rules.changeCount;
+    if (!this.#tableChecks.isDue(clock.bootMs(), changeCount)) return true;
     this.#isDockerFirewallOpen = false;
     const tables = await host.tables();
+    this.#tableChecks.record(clock.bootMs(), changeCount);
     if (!tables.has(ANTI_SPOOFING_TABLE)) {
       this.#deps.antiSpoofing.invalidate();
       this.#resetBridgePolling();
@@ -331,7 +334,7 @@ export class FirewallController implements NetworkController {
       return;
     }
     await this.#runInBackground((view) => {
-      this.#checkedAtMs = Number.NEGATIVE_INFINITY;
+      this.#tableChecks.reset();
       return this.#reconcile(view);
     });
   }

@@ -3,6 +3,12 @@
 import type { DockerFirewall } from "./docker-firewall.ts";
 import type { NodeAddresses } from "./rule-inputs.ts";
 
+export type RuleWatcher = {
+  /** Increases when another program changes any rule. Undefined if such changes cannot be observed. */
+  readonly changeCount?: number | undefined;
+  close(): void;
+};
+
 export interface FirewallHost {
   /** Loads nftables rules in one transaction. Returns undefined on success, otherwise the error output. */
   load(rules: string): Promise<string | undefined>;
@@ -39,7 +45,7 @@ export interface FirewallHost {
   /** Runs a command. Rejects with its error output unless it exits with 0. */
   mustRun(action: string, argv: readonly string[]): Promise<void>;
   /** Calls `onChange` when another program may have removed rules, until the watcher is closed. */
-  watchRules(onChange: () => void): { close(): void };
+  watchRules(onChange: () => void): RuleWatcher;
   /** Calls `onChange` when the containers' bridge or one of its ports may have changed, until the watcher is closed. */
   watchBridge(onChange: () => void): { close(): void };
 }

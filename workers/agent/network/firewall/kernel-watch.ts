@@ -20,14 +20,23 @@ const RESTART_DELAY_MS = 1_000;
 export type Monitor = {
   readonly argv: readonly [string, ...string[]];
   readonly isRelevant: (line: string) => boolean;
+  /** Selects the lines that `changeCount` counts. They need no check at once. Default: all lines. */
+  readonly isCounted?: (line: string) => boolean;
 };
 
 const RULE_CHANGE_PATTERN = new RegExp(
   `^delete table ${FIREWALL_TABLE}\\b|^(add|delete) (table|chain|rule) \\S+ filter\\b.*DOCKER|^delete table|docker-bridges`,
 );
 
-/** Matches changes that may have removed davit's rules. */
-export const RULE_CHANGES: Monitor = { argv: ["nft", "monitor"], isRelevant: (line) => RULE_CHANGE_PATTERN.test(line) };
+/** Matches comments, and changes to the content of davit's own tables. */
+const OWN_CHANGE_PATTERN = /^#|^\w+ (?!table )\w+ \w+ davit(_\w+)? /;
+
+/** Matches changes that may have removed davit's rules, and counts all changes to the rules of other programs. */
+export const RULE_CHANGES: Monitor = {
+  argv: ["nft", "monitor"],
+  isRelevant: (line) => RULE_CHANGE_PATTERN.test(line),
+  isCounted: (line) => !OWN_CHANGE_PATTERN.test(line),
+};
 
 const BRIDGE_CHANGE_PATTERN = new RegExp(`^\\d+: ${BRIDGE}: |^\\d+: .* master ${BRIDGE} `);
 
@@ -49,6 +58,7 @@ export class KernelWatch {
   /** Time (since boot) of the first change that has not been reported yet. */
   #pendingSinceMs: number | undefined;
   #isClosed = false;
+  #changeCount = 0;
 
   constructor(monitor: Monitor, clock: Clock, onChange: () => void) {
     this.#monitor = monitor;
@@ -56,15 +66,22 @@ export class KernelWatch {
     this.#onChange = onChange;
   }
 
+  /** Increases with each change, and when changes may have been missed. Undefined while the monitor does not run. */
+  get changeCount(): number | undefined {
+    return this.#process === undefined ? undefined : this.#changeCount;
+  }
+
   start(): void {
     if (this.#process !== undefined || this.#isClosed) return;
     const [program, ...args] = this.#monitor.argv;
     const process = spawn(program, args, { stdio: ["ignore", "pipe", "ignore"] });
     this.#process = process;
+    this.#changeCount += 1;
     let partialLine = "";
     process.stdout.setEncoding("utf8").on("data", (text: string) => {
       const lines = (partialLine + text).split("\n");
       partialLine = lines.pop() ?? "";
+      if (lines.some(this.#monitor.isCounted ?? (() => true))) this.#changeCount += 1;
       if (lines.some(this.#monitor.isRelevant)) this.#debounce();
     });
     process.on("error", () => undefined);

@@ -1,6 +1,7 @@
 // Implements FirewallHost on Linux with the programs `nft`, `ip`, `bridge` and `iptables`, and with the files in /proc
 // and /sys.
 
+import { existsSync, readFileSync } from "node:fs";
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { Clock } from "../../../../src/ports/clock.ts";
@@ -9,7 +10,7 @@ import { MESH_LINK, TUNNEL_LINK } from "../mesh/names.ts";
 import { type HostCommand, mustRun } from "../run-command.ts";
 import { type DockerFirewall, IPTABLES_PROGRAMS, type IptablesProgram } from "./docker-firewall.ts";
 import type { NodeAddresses } from "./rule-inputs.ts";
-import type { FirewallHost } from "./firewall-host.ts";
+import type { FirewallHost, RuleWatcher } from "./firewall-host.ts";
 import { parseForwardChains } from "./forward-filter.ts";
 import { FIREWALL_TABLE, SERVICE_ROUTE_PROTOCOL } from "./names.ts";
 import { BRIDGE_CHANGES, KernelWatch, type Monitor, RULE_CHANGES } from "./kernel-watch.ts";
@@ -161,8 +162,16 @@ export class LinuxHost implements FirewallHost {
     await mustRun(this.#run, action, argv);
   }
 
-  watchRules(onChange: () => void): KernelWatch {
-    return this.#watch(RULE_CHANGES, onChange);
+  watchRules(onChange: () => void): RuleWatcher {
+    const watch = this.#watch(RULE_CHANGES, onChange);
+    return {
+      // The kernel reports no changes to the tables of iptables-legacy.
+      get changeCount() {
+        const hasLegacyTables = existsSync(LEGACY_TABLES_PATH) && readFileSync(LEGACY_TABLES_PATH, "utf8") !== "";
+        return hasLegacyTables ? undefined : watch.changeCount;
+      },
+      close: () => watch.close(),
+    };
   }
 
   watchBridge(onChange: () => void): KernelWatch {

@@ -1,14 +1,16 @@
 // Detects when another program deletes the mesh's routing rules, routes or nftables table. For example,
-// systemd-networkd deletes all foreign routing rules when it reconfigures an interface.
+// systemd-networkd deletes all foreign routing rules when it reconfigures an interface. Also counts all changes to the
+// host's interfaces, addresses, routes and forwarding settings.
 
 import type { Clock } from "../../../../src/ports/clock.ts";
 import { KernelWatch, type Monitor } from "../firewall/kernel-watch.ts";
 import { FIRST_RULE, LAST_RULE, MESH_TABLE, ROUTE_PROTOCOL } from "./names.ts";
 
 const ROUTING_DELETIONS: Monitor = {
-  argv: ["ip", "-4", "monitor", "rule", "route"],
+  argv: ["ip", "-4", "monitor", "rule", "route", "link", "address", "netconf"],
   isRelevant: (line) => {
-    const priority = Number(/^Deleted (\d+):/.exec(line)?.[1]);
+    // A line about a rule has a tab after the number. A line about an interface has a space after its index.
+    const priority = Number(/^Deleted (\d+):\t/.exec(line)?.[1]);
     const isMeshRoute = line.startsWith("Deleted ") && `${line} `.includes(` proto ${ROUTE_PROTOCOL} `);
     return isMeshRoute || (priority >= FIRST_RULE && priority <= LAST_RULE);
   },
@@ -19,9 +21,17 @@ const TABLE_DELETIONS: Monitor = {
   isRelevant: (line) => line.startsWith(`delete table ip ${MESH_TABLE}`),
 };
 
-/** Calls `onDeletion` after such a deletion, also if the agent made it. Returns a function that ends the watch. */
-export function watchMeshDeletions(clock: Clock, onDeletion: () => void): () => void {
-  const watches = [ROUTING_DELETIONS, TABLE_DELETIONS].map((monitor) => new KernelWatch(monitor, clock, onDeletion));
+export type MeshWatcher = Pick<KernelWatch, "changeCount" | "close">;
+
+/** Calls `onDeletion` after such a deletion, also if the agent made it, until the watcher is closed. */
+export function watchMeshDeletions(clock: Clock, onDeletion: () => void): MeshWatcher {
+  const routing = new KernelWatch(ROUTING_DELETIONS, clock, onDeletion);
+  const watches = [routing, new KernelWatch(TABLE_DELETIONS, clock, onDeletion)];
   for (const watch of watches) watch.start();
-  return () => watches.forEach((watch) => watch.close());
+  return {
+    get changeCount() {
+      return routing.changeCount;
+    },
+    close: () => watches.forEach((watch) => watch.close()),
+  };
 }

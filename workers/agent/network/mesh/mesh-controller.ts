@@ -9,11 +9,13 @@ import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { Clock } from "../../../../src/ports/clock.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
+import { CheckSchedule } from "../check-schedule.ts";
 import { EchoServer } from "../check/echo-server.ts";
 import { ensureMeshKey } from "../mesh-key.ts";
 import { type HostCommand, mustRun } from "../run-command.ts";
 import { planMeshCommands, planMeshRemoval, type MeshCommands, differsFromPlan } from "./changes.ts";
 import { readIfExists } from "../../state/disk.ts";
+import type { MeshWatcher } from "./deletion-watch.ts";
 import { writeIfChanged } from "./files.ts";
 import { checkMachine, readFirmwareId } from "./machine-record.ts";
 import { MESH_LINK, MESH_TABLE } from "./names.ts";
@@ -37,10 +39,10 @@ export type MeshControllerDeps = {
   readonly isCoordinatorConnected: () => boolean;
   /** The directory for systemd unit files. */
   readonly unitDirectory: string;
-  /** An unchanged mesh is checked again only after this time, because a check runs a dozen commands. */
+  /** An unchanged mesh is checked again after this time at the earliest, because a check runs a dozen commands. */
   readonly recheckIntervalMs: number;
-  /** Watches for deletions of the mesh's rules and routes. Returns a function that ends the watch. */
-  readonly watchKernel?: (onDeletion: () => void) => () => void;
+  /** Watches for deletions of the mesh's rules and routes. */
+  readonly watchKernel?: (onDeletion: () => void) => MeshWatcher;
 };
 
 type MeshView = Pick<NetworkView, "mesh" | "node">;
@@ -61,34 +63,45 @@ export class MeshController implements NetworkController {
   readonly #echoServer = new EchoServer();
   /** The nftables rules that this agent process loaded last. */
   #appliedRules: string | undefined;
-  /** The view that was applied last, and when. */
-  #lastApplied: (MeshView & { readonly appliedAtMs: number }) | undefined;
+  #lastApplied: MeshView | undefined;
+  readonly #checks: CheckSchedule;
+  #watcher: MeshWatcher | undefined;
   /** Set if a rule or route was deleted after the last reconcile began. */
   #hasDeletion = false;
 
   constructor(deps: MeshControllerDeps) {
     this.#deps = deps;
     this.#endpointResolver = new EndpointResolver(deps.lookup, deps.log);
+    this.#checks = new CheckSchedule(deps.recheckIntervalMs);
   }
 
   async apply({ mesh, node }: MeshView): Promise<void> {
-    const { clock, recheckIntervalMs } = this.#deps;
-    const lastApplied = this.#lastApplied;
-    const isRecent = lastApplied !== undefined && clock.bootMs() - lastApplied.appliedAtMs < recheckIntervalMs;
-    if (isRecent && !this.#hasDeletion && deepEqual(lastApplied.mesh, mesh) && deepEqual(lastApplied.node, node))
-      return;
+    const { clock } = this.#deps;
+    const isUnchanged = !this.#hasDeletion && deepEqual(this.#lastApplied, { mesh, node });
+    if (isUnchanged && this.#checks.isRecent(clock.bootMs())) return;
+    const signs = await this.#signsOfChange(mesh);
+    if (isUnchanged && !this.#checks.isDue(clock.bootMs(), signs)) return;
     this.#hasDeletion = false;
     this.#lastApplied = undefined;
     await this.#reconcile(mesh, node);
-    this.#lastApplied = { mesh, node, appliedAtMs: clock.bootMs() };
+    this.#lastApplied = { mesh, node };
+    this.#checks.record(clock.bootMs(), signs);
+  }
+
+  /** Returns what a reconcile depends on besides the view, as far as it is known without starting a program. */
+  async #signsOfChange(mesh: MeshRoutes): Promise<unknown> {
+    const changeCount = this.#watcher?.changeCount;
+    if (changeCount === undefined) return undefined;
+    const endpoints = [...(await this.#endpointResolver.resolveAll(mesh.nodes))];
+    return { changeCount, endpoints, isCoordinatorConnected: this.#deps.isCoordinatorConnected() };
   }
 
   watch(onOutsideChange: () => void): () => void {
-    const stop = this.#deps.watchKernel?.(() => {
+    this.#watcher = this.#deps.watchKernel?.(() => {
       this.#hasDeletion = true;
       onOutsideChange();
     });
-    return () => stop?.();
+    return () => this.#watcher?.close();
   }
 
   async #reconcile(mesh: MeshView["mesh"], node: MeshView["node"]): Promise<void> {
