@@ -193,7 +193,7 @@ describe("davit takeover", () => {
 
 describe("the data directory on a standby's machine", () => {
   test("davit standby rm deletes davit's own files, but not a user's copies of them", () => {
-    const own = ["davit.db", "davit.db-wal", "davit.db.schema-14", "secret.key", "agent-x64-b79e376f.gz", "images"];
+    const own = ["davit.db", "davit.db-wal", "davit.db.schema-14", "secret.key", "agent-x64-b79e376f.gz", "reserve"];
     const others = ["davit.db.bak", "secret.key.old", "agent-notes", "replaced-2026-01-01T00-00-00"];
     expect([...own, ...others].filter(isOwnFile)).toEqual(own);
   });

@@ -40,7 +40,7 @@ const OWN_FILES = [
   /^(davit\.sock(-network|-loopback)?|dashboard\.sock|token\.sock)$/,
   /^(secret\.key|usage\.gz|member\.json|votes\.json)(\.new)?$/,
   /^agent-\w+-[0-9a-f]+\.gz$/,
-  /^(images|lock|disk-test)$/,
+  /^(images|lock|disk-test|reserve)$/,
 ] as const;
 
 /** Whether `davit standby rm` deletes this file. Users keep their own copies beside davit's, such as `davit.db.bak`. */
